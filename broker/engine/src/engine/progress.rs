@@ -27,6 +27,8 @@ pub(super) struct Progress {
     watched: Option<(BatchNo, Duration)>,
     /// The last batch that was committed at the last tick.
     committed: u64,
+    /// When this shard was last seen to make progress, unless it has reported that.
+    moved_at: Option<Duration>,
     /// For how long this shard has not read its input, and when, if that was within `forward_timeout`.
     lag: Option<(Duration, Duration)>,
 }
@@ -124,7 +126,10 @@ impl<H: Hooks> Router<'_, H> {
         let (now, timeout) = (io.elapsed, engine.config.limits.forward_timeout);
         let is_recent = |at: Duration| now.saturating_sub(at) <= timeout;
         let has_moved = match engine.role {
-            Role::Following | Role::Sealed => false,
+            Role::Following | Role::Sealed => {
+                engine.progress.moved_at = None;
+                false
+            }
             Role::Loading | Role::CatchingUp(_) => true,
             Role::Leading => engine.watch_commits(now),
         };
@@ -136,12 +141,17 @@ impl<H: Hooks> Router<'_, H> {
         progress.slow_at.take_if(|at| now.saturating_sub(*at) > kept);
         let is_due = progress.heard.get(&id).is_none_or(|at| now >= *at + interval);
         let is_slow = progress.late_at.is_some_and(is_recent);
-        if !(has_moved && is_due && progress.slow_at.is_some_and(is_recent))
+        if has_moved {
+            progress.moved_at = Some(now);
+        }
+        let has_news = progress.moved_at.is_some_and(|at| now <= at + interval);
+        if !(has_news && is_due && progress.slow_at.is_some_and(is_recent))
             || engine.feature_level < levels::PROGRESS
             || engine.is_dormant()
         {
             return;
         }
+        engine.progress.moved_at = None;
         engine.progress.heard.insert(id, now);
         engine.revocations.prolong(now, kept);
         let (term, message) = (engine.term, ToEdge::Progressing);

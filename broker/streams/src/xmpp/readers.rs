@@ -23,6 +23,9 @@ use heronry_xmpp::xep::streams::{Page, Read, Start};
 /// How long after its wait a read goes on through records that it does not get, in microseconds.
 const SEARCH_TIME: u64 = 1_000_000;
 
+/// Microseconds after which a read that waits for slow shards is looked at again.
+const LOOK_AGAIN: u64 = 1_000_000;
+
 /// Records that each part is asked for, unless fewer are wanted or its share is greater.
 const SHARE_MIN: u32 = 128;
 
@@ -269,10 +272,19 @@ impl XmppService<'_> {
             let reader = self.streams.xmpp.readers.get(&id);
             match reader.and_then(|reader| Some((self.sender(reader.session)?, reader.open.is_empty()))) {
                 Some((sender, true)) => self.begin_round(&sender, id, false, io),
+                Some((_, false)) if self.awaits_only_slow_parts(id) => self.set_timer(id, io.now.0 + LOOK_AGAIN),
                 Some((sender, false)) => self.end_read(&sender, id, |waiting| waiting.error(&part_is_silent()), io),
                 None => {}
             }
         }
+    }
+
+    /// Whether the shards of all parts that have not answered a reader make progress.
+    fn awaits_only_slow_parts(&self, id: u64) -> bool {
+        self.streams.xmpp.readers.get(&id).is_some_and(|reader| {
+            let mut shards = reader.open.iter().filter_map(|part| reader.shards.get(*part as usize));
+            shards.all(|shard| self.engine.makes_progress(*shard))
+        })
     }
 
     /// Deletes the rows of the reads whose answers have arrived.
