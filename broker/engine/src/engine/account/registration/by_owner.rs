@@ -286,7 +286,7 @@ impl<H: Hooks> Registrar<'_, H> {
                     && delivery.stanza.kind == Kind::Iq(IqType::Result)
                     && let Some(error) = change.request.error(&owners::unconfirmed())
                 {
-                    delivery.stanza = Arc::new(error);
+                    delivery.stanza = Arc::new(error.with_from(account.clone()));
                 }
                 let late = Effect::Edge(*edge, message);
                 self.engine.answer_after_all_effects(&mut transaction, effect, late, io);
