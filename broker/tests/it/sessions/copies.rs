@@ -323,6 +323,28 @@ fn presence_and_flags_outlive_the_machine() {
 }
 
 #[test]
+fn outdated_presence_that_an_inactive_device_was_spared_does_not_count() {
+    let (mut world, ..) = exposed_crowd(Topology::Together, 1);
+    say(&mut world, 2, "<inactive xmlns='urn:xmpp:csi:0'/>");
+    for who in [1, 3, 3] {
+        world.quiet();
+        say(&mut world, who, &format!("<presence to='{}'/>", device(2)));
+    }
+    assert!(world.quiet().is_empty());
+    say(
+        &mut world,
+        1,
+        &format!("<message type='chat' to='{}'><body/></message>", device(2)),
+    );
+    // The device's acknowledgement dies with the machine.
+    assert!(world.until(0, |world| world.devices[2].note_shown()));
+    world.fault(death(0, 0));
+    let heard = resume_all(&mut world);
+    let names = Vec::from_iter(heard.iter().map(|(_, stanza)| stanza.name()));
+    assert_eq!(names, ["presence", "presence", "message"]);
+}
+
+#[test]
 fn only_exposed_sessions_have_copies_and_their_messages_need_no_commit() {
     for topology in SHARING {
         let (mut world, shard, sessions) = exposed_crowd(topology, 1);
