@@ -2,14 +2,13 @@
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use heronry_broker::shard::{HeldToken, ImportedAccount, Listed};
-use heronry_node_control::{Cursor, UserFilter, UserPage};
+use heronry_node_control::{BrokerError, Cursor, UserFilter, UserPage};
 use heronry_proto::admin::{
     ExportedUser, HeldToken as WireToken, ListedUser, ScramHash as WireHash, ScramKeySet, ScramKeys as WireKeys,
     UserAddReply, UserAddRequest, UserCountReply, UserDeleteReply, UserDeleteRequest, UserDisableReply,
     UserDisableRequest, UserExportReply, UserListRequest, UserPasswdReply, UserPasswdRequest, UserRevokeRequest,
     UserTokensReply, UserTokensRequest, user_add_request, user_passwd_request,
 };
-use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::sasl::{OldHash, ScramHash};
 use tonic::Status;
 
@@ -76,22 +75,11 @@ impl AdminService {
 
     /// Removes an account. What it has published stays.
     pub(super) async fn delete_account(&self, request: UserDeleteRequest) -> Result<UserDeleteReply, Status> {
-        let account = match self.known_account(&request.jid).await {
-            Ok(account) => account,
-            Err(error) => self.unserved_account(&request.jid).await.ok_or(error)?,
-        };
+        let account = self.known_account(&request.jid).await?;
         self.require_right_to_enter(&account)?;
         self.audit("delete-account", account.as_str());
         self.broker().user_delete(account).await?;
         Ok(UserDeleteReply {})
-    }
-
-    /// An account that exists although its domain is not served, as a placeholder may.
-    async fn unserved_account(&self, text: &str) -> Option<BareJid> {
-        let account = credentials::address(text).ok()?;
-        self.caller().require_domain(account.domain()).ok()?;
-        self.broker().user_messages(account.clone(), false).await.ok()?;
-        Some(account)
     }
 
     /// Replaces the credentials of an account.
@@ -104,7 +92,10 @@ impl AdminService {
         });
         let keys = self.keys(credentials).await?;
         self.audit("set-password", account.as_str());
-        self.broker().user_passwd(account, keys).await?;
+        self.broker()
+            .user_passwd(account, keys)
+            .await
+            .map_err(unless_placeholder)?;
         Ok(UserPasswdReply {})
     }
 
@@ -115,7 +106,10 @@ impl AdminService {
         self.require_right_to_enter(&account)?;
         let act = if disabled { "disable-account" } else { "enable-account" };
         self.audit(act, account.as_str());
-        self.broker().user_disable(account, disabled).await?;
+        self.broker()
+            .user_disable(account, disabled)
+            .await
+            .map_err(unless_placeholder)?;
         Ok(UserDisableReply {})
     }
 
@@ -190,6 +184,16 @@ impl AdminService {
                 && (!request.old_hash || account.old_hash.is_some())
         });
         Ok(page)
+    }
+}
+
+/// The error of a change to an account. Only a placeholder answers one by saying that it exists.
+pub(super) fn unless_placeholder(error: BrokerError) -> Status {
+    match error {
+        BrokerError::AlreadyExists(account) => Status::failed_precondition(format!(
+            "{account} is a placeholder: restore its domain, or delete it with its rights and add a new account"
+        )),
+        other => other.into(),
     }
 }
 

@@ -18,6 +18,9 @@ use super::{Role, credentials, service::AdminService};
 /// Accounts that are removed at the same time, and so share commits.
 const REMOVED_AT_ONCE: usize = 64;
 
+/// Accounts that are read at a time to find those of a domain.
+const LISTED_AT_ONCE: usize = 1024;
+
 /// Added domains that an error names.
 const NAMED_MAX: usize = 8;
 
@@ -127,10 +130,6 @@ impl AdminService {
 
     /// Audits a change unless it is refused: one that has failed may have been made in part.
     pub(super) async fn make_change(&self, change: DomainChange, act: &'static str) -> Result<DomainRow, Status> {
-        if change.state == Some(DomainState::Added.into()) && !self.serves(&change.name)? {
-            // The new domain is not the one that a restore has kept names for.
-            self.remove_accounts_of(&change.name, Listed::is_placeholder).await?;
-        }
         let subject = audited(&change);
         let changed = self.broker().domain_change(change).await;
         if !matches!(changed, Err(BrokerError::Refused(_))) {
@@ -142,7 +141,7 @@ impl AdminService {
     /// Deletes all that a domain has, which admits no client any more. Returns the number of its accounts.
     async fn empty_domain(&self, name: &str) -> Result<u64, Status> {
         self.revoke_keys_of(name).await?;
-        let accounts = self.remove_accounts_of(name, |_| true).await?;
+        let accounts = self.remove_accounts_of(name).await?;
         self.end_sessions_of(name).await?;
         // Wills and other last words of its clients could make topics again.
         self.settle().await?;
@@ -171,18 +170,25 @@ impl AdminService {
         Ok(())
     }
 
-    async fn remove_accounts_of(&self, name: &str, is_meant: fn(&Listed) -> bool) -> Result<u64, Status> {
-        let filter = UserFilter {
-            domain: name.to_owned(),
-            prefix: String::new(),
+    /// Removes the accounts of a domain, and the placeholders that no other domain needs. Returns the number of the former.
+    async fn remove_accounts_of(&self, name: &str) -> Result<u64, Status> {
+        let is_needed = |domain: &str| domain != name && self.serves(domain).unwrap_or(true);
+        let goes = |account: &Listed| match account.placeholder_for() {
+            Some(mut domains) => !domains.any(is_needed),
+            None => account.jid.domain() == name,
         };
         let (mut after, mut removed) = (None, 0);
         loop {
-            let list = || self.broker().user_list(filter.clone(), after.clone(), REMOVED_AT_ONCE);
-            let page = patiently(list).await?;
-            let accounts = Vec::from_iter(page.accounts.into_iter().filter(is_meant).map(|account| account.jid));
-            removed += accounts.len() as u64;
-            try_join_all(accounts.into_iter().map(|account| self.remove_account(account))).await?;
+            let list = || {
+                self.broker()
+                    .user_list(UserFilter::default(), after.clone(), LISTED_AT_ONCE)
+            };
+            let mut page = patiently(list).await?;
+            page.accounts.retain(goes);
+            removed += page.accounts.iter().filter(|it| it.jid.domain() == name).count() as u64;
+            for accounts in page.accounts.chunks(REMOVED_AT_ONCE) {
+                try_join_all(accounts.iter().map(|account| self.remove_account(account.jid.clone()))).await?;
+            }
             after = page.next;
             if after.is_none() {
                 return Ok(removed);

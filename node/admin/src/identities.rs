@@ -49,6 +49,7 @@ impl AdminService {
                 warnings,
             }),
             Administered::Unknown => Err(BrokerError::NotFound(account).into()),
+            Administered::Exists => Err(super::accounts::unless_placeholder(BrokerError::AlreadyExists(account))),
             Administered::Full => Err(Status::failed_precondition(
                 import::refusal(Imported::TooMany, "").unwrap_or_default(),
             )),

@@ -76,6 +76,7 @@ impl AdminService {
     }
 
     /// As [`Self::account`]. A name with a dot, which reads as a domain, is enough too if there is such an account.
+    /// So is the address of a placeholder, whose domain need not be served.
     pub(super) async fn known_account(&self, text: &str) -> Result<BareJid, Status> {
         let error = match self.account(text) {
             Ok(account) => return Ok(account),
@@ -84,6 +85,12 @@ impl AdminService {
         if let [domain] = self.implied_domains()
             && !text.eq_ignore_ascii_case(domain)
             && let Ok(account) = jid::local_account(text, domain)
+            && self.broker().user_messages(account.clone(), false).await.is_ok()
+        {
+            return Ok(account);
+        }
+        if let Ok(account) = super::credentials::address(text)
+            && self.caller().sees(account.domain())
             && self.broker().user_messages(account.clone(), false).await.is_ok()
         {
             return Ok(account);

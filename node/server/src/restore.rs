@@ -70,7 +70,7 @@ impl Accounts {
             if page
                 .accounts
                 .iter()
-                .any(|it| it.jid.local() != Some(SERVICE_ACCOUNT) && !it.is_placeholder())
+                .any(|it| it.jid.local() != Some(SERVICE_ACCOUNT) && it.placeholder_for().is_none())
             {
                 return Err(has_domain());
             }

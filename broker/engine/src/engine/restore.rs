@@ -459,7 +459,7 @@ impl<H: Hooks> Router<'_, H> {
         if self
             .engine
             .account(&account, io)?
-            .is_none_or(|held| held.stands_for(&row))
+            .is_none_or(|held| held.is_placeholder() && held.created() == row.created())
         {
             self.engine.share_restored_roles(&account, &mut row, io);
             self.engine.clock = self.engine.clock.max(row.version);

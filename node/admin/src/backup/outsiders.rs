@@ -9,7 +9,7 @@ use std::{
 };
 
 use heronry_broker::{
-    account::management::{self, AccountRow, is_placeholder},
+    account::management::{self, AccountRow, PLACEHOLDER_FOR},
     browse::Thing,
     levels,
     shard::Phase,
@@ -83,7 +83,7 @@ impl Outsiders {
         })?;
         let cluster = Cluster::compare(admin, manifest, &accounts).await?;
         let is_stale = |account: &&String| domain_of(account) == domain && !cluster.same.contains(*account);
-        let mut stale = Vec::from_iter(cluster.placeholders.iter().filter(is_stale).cloned());
+        let mut stale = Vec::from_iter(cluster.placeholders.keys().filter(is_stale).cloned());
         // Otherwise the restore is refused, or has removed them in its first attempt.
         stale.retain(|_| !cluster.inhabited.contains(&domain));
         lines.extend(stale.iter().map(|account| {
@@ -123,15 +123,19 @@ impl Outsiders {
                 lines.push(format!(
                     "left out, because this cluster no longer has that account: {rights}"
                 ));
-            } else if cluster.same.contains(account) && !cluster.placeholders.contains(account) {
+            } else if cluster.same.contains(account) && !cluster.placeholders.contains_key(account) {
                 outsiders.present.insert(account.to_owned(), created);
             } else if let (Ok(jid), Some(created), true) =
                 (BareJid::parse(account), created, cluster.knows_placeholders)
             {
-                let (key, value) = (
-                    management::key(&jid),
-                    AccountRow::placeholder(created, &domain).encode_to_vec().into(),
-                );
+                let former = cluster
+                    .placeholders
+                    .get(account)
+                    .into_iter()
+                    .flat_map(|it| it.split(' '));
+                let domains = Vec::from_iter(former.filter(|it| *it != domain).chain([domain.as_str()]));
+                let row = AccountRow::placeholder(created, domains.join(" "));
+                let (key, value) = (management::key(&jid), row.encode_to_vec().into());
                 outsiders
                     .placeholders
                     .push((Phase::Accounts, SnapshotRow { key, value }));
@@ -268,7 +272,8 @@ struct Cluster {
     same: BTreeSet<String>,
     /// Those of the backup whose names other accounts have.
     replaced: BTreeSet<String>,
-    placeholders: BTreeSet<String>,
+    /// Its placeholders, each with its [`PLACEHOLDER_FOR`].
+    placeholders: BTreeMap<String, String>,
     /// The domains that have other accounts than placeholders.
     inhabited: BTreeSet<String>,
     /// The domains that it serves, if it has made the backup.
@@ -294,10 +299,11 @@ impl Cluster {
         let mut pages = admin.user_list(UserListRequest::default()).await?.into_inner();
         while let Some(page) = pages.message().await? {
             for user in page.users.into_iter().filter(|user| !is_gateway(&user.jid)) {
-                match is_placeholder(user.disabled, user.attributes.keys()) {
-                    true => cluster.placeholders.insert(user.jid.clone()),
-                    false => cluster.inhabited.insert(domain_of(&user.jid).to_owned()),
-                };
+                if let Some(domains) = user.attributes.get(PLACEHOLDER_FOR).filter(|_| user.disabled) {
+                    cluster.placeholders.insert(user.jid.clone(), domains.clone());
+                } else {
+                    cluster.inhabited.insert(domain_of(&user.jid).to_owned());
+                }
                 match accounts.get(&user.jid) {
                     Some(created) if *created == Some(user.created) => cluster.same.insert(user.jid),
                     Some(_) => cluster.replaced.insert(user.jid),

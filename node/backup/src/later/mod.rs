@@ -76,7 +76,7 @@ impl Later {
         })
     }
 
-    /// Drops what concerns only other domains.
+    /// Drops what concerns only other domains. An erased account of any domain may own things in this one.
     pub fn keep_only(&mut self, domain: &str) {
         self.successor_erasures.retain(|erasure| erasure.domain() == domain);
         self.foreign_erasures.retain(|erasure| erasure.domain() == domain);
@@ -85,7 +85,8 @@ impl Later {
             .retain(|write| split(write.key()).0.split('@').nth(1) == Some(domain));
         self.disabled.retain(|account| account.domain() == domain);
         self.passwords.retain(|(account, _)| account.domain() == domain);
-        self.erasures.retain(|erasure| erasure.domain() == domain);
+        self.erasures
+            .retain(|erasure| erasure.domain() == domain || erasure.before.is_none());
         self.withdrawals.retain(
             |(Withdrawal::Ended(id) | Withdrawal::Obsolete(id) | Withdrawal::Compromised(id))| {
                 id.split('@').nth(1) == Some(domain)

@@ -187,13 +187,15 @@ def check_a_restored_domain_gives_nothing_to_the_next_account_of_a_name(bench):
     site.command("user", "delete", "carl@localhost")
     site.command("user", "passwd", "dora@localhost", "--password", "another")
     site.add("anna")
-    for source in ([single], [folder, "--at", before]):
-        said = site.json("restore", *source, "--domain", "acme.example")["conflicts"]
-        assert [line.split(": ")[1].split(";")[0] for line in said] == [
+    # The continuous backup knows of the erasure, and repeats it.
+    for source, missed in (([single], ("anna", "carl")), ([folder, "--at", before], ("carl",))):
+        said = site.json("restore", *source, "--domain", "acme.example")
+        assert [line.split(": ")[1].split(";")[0] for line in said["conflicts"]] == [
             "the thing gw@localhost of zoe@acme.example",
-            *(f"the rights of {name}@localhost in acme.example" for name in ("anna", "carl")),
-            *(f"the thing {name}s@acme.example of {name}@localhost" for name in ("anna", "carl")),
+            *(f"the rights of {name}@localhost in acme.example" for name in missed),
+            *(f"the thing {name}s@acme.example of {name}@localhost" for name in missed),
         ]
+        assert "anna" in missed or "annas@acme.example" in said["continuous"]["disowned"][0]
         assert owners(site) == {"gw@localhost": None, "annas@acme.example": None, "carls@acme.example": None, "doras@acme.example": "dora@localhost"}
         assert "anna" not in site.command("thing", "rules", "doras@acme.example")
         site.command("domain", "remove", "acme.example", "--yes")
@@ -217,15 +219,21 @@ def check_rights_wait_for_an_absent_domain_and_go_to_no_namesake(bench):
         assert len(said) == 3 and all("placeholder" in line for line in said) and owners(site) == owned
         return site
 
-    site = with_acme(1)
-    assert site.attempt("user", "add", "dora", "--password", "pw").returncode != 0 and site.login("dora") != "Success"
+    site, accounts = with_acme(1), bench.directory / "accounts.csv"
+    accounts.write_text("jid,password\ndora@localhost,new\n")
+    for way in (["add", "dora", "--password", "new"], ["passwd", "dora", "--password", "new"], ["import", str(accounts)], ["enable", "dora"]):
+        assert site.attempt("user", *way).returncode != 0, way
     site.command("user", "delete", "dora@localhost")
-    site.command("domain", "add", "homes.example")
-    site.add("dora", "anna@homes.example")
-    until(lambda: owners(site) == dict.fromkeys(owned))
+    site.command("user", "erase", "anna@homes.example", "--yes")
+    site.add("dora")
+    until(lambda: owners(site) == {**dict.fromkeys(owned), "carls@acme.example": "carl@homes.example"})
+    site.command("domain", "remove", "acme.example", "--yes")
+    assert site.accounts() == {"dora@localhost"}
     site.kill()
 
     site = with_acme(2)
+    site.command("domain", "add", "homes.example")
+    site.command("domain", "remove", "homes.example", "--yes")
     said = site.json("restore", tuesday, "--domain", "homes.example")["conflicts"]
     assert [line.split(": ")[1] for line in said if line.startswith("removed")] == ["the rights of carl@homes.example in other domains"]
     assert [site.login(f"{name}@homes.example") for name in ("anna", "carl")] == ["Success"] * 2

@@ -14,6 +14,7 @@ impl<H: Hooks> Router<'_, H> {
     pub(super) fn change_identity(&mut self, ticket: u64, account: &BareJid, change: &IdentityChange, io: &mut Io<'_>) {
         let mut transaction = Transaction::of(account);
         let result = match self.engine.account(account, io) {
+            Ok(Some(row)) if row.is_placeholder() => Administered::Exists,
             Ok(Some(row)) => match row.identity.clone().unwrap_or_default().changed(change) {
                 Ok(identity) => {
                     let mut changed = row.clone().with_identity(identity);

@@ -141,6 +141,9 @@ impl<H: Hooks> Router<'_, H> {
     ) -> Result<Imported, RowsError> {
         let former = self.engine.account(&account.jid, io)?;
         let mut row = former.clone().unwrap_or_default();
+        if row.is_placeholder() {
+            return Ok(Imported::Exists);
+        }
         let mut identity: Identity = row.identity.clone().unwrap_or_default();
         let gets_password = account.has_password() && !account.is_in(&row);
         let is_meant_as_new =

@@ -33,7 +33,7 @@ use heronry_xmpp::xep::sasl2::UserAgent;
 
 pub use self::import::{Existing, Imported, ImportedAccount};
 pub(crate) use self::listing::AccountListing;
-pub use self::placeholder::is_placeholder;
+pub use self::placeholder::PLACEHOLDER_FOR;
 pub use self::row::{AccountRow, key};
 pub use self::row::{Listed, accounts_beginning, accounts_of};
 pub use self::sessions::SessionInfo;
@@ -398,6 +398,9 @@ impl<H: Hooks> Router<'_, H> {
                 Administered::Done
             }
             (Ok(Some(_)), Administer::Add(_)) => Administered::Exists,
+            (Ok(Some(row)), Administer::SetKeys(_) | Administer::Enable(_)) if row.is_placeholder() => {
+                Administered::Exists
+            }
             (Ok(None), Administer::Add(account)) => {
                 let at = self.engine.stamp(io);
                 // Later than the version of any account that had this address before.
