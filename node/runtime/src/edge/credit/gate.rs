@@ -10,7 +10,7 @@ use std::time::Duration;
 use heronry_broker::link::{Conn, ShardId};
 use tokio::time::Instant;
 
-use super::share::BURST;
+use super::share::{BURST, Sent, Share};
 
 /// A shard whose probe has been queued for so long gets no more work, and what it has does not count against the window.
 const OVERDUE: Duration = Duration::from_millis(100);
@@ -23,6 +23,10 @@ const LINK_PERIOD: Duration = Duration::from_secs(5);
 
 /// The most that is taken for a link's own delay.
 const LINK_MAX: Duration = Duration::from_millis(250);
+
+/// A turn is shared among at least so many connections. Otherwise the turns of the first few that wait would fill the
+/// buckets of all the others, and those would never wait. A short queue costs little time.
+const SHARERS_MIN: usize = 256;
 
 /// The bits of [`Gate::served`] after the point.
 const FRACTION: u32 = 16;
@@ -181,9 +185,13 @@ impl Gate {
         }
     }
 
-    /// A turn has had this cost.
-    pub(super) fn note_turn(&mut self, cost: u32) {
-        self.turn = (self.turn.saturating_mul(3).saturating_add(cost) / 4).max(1);
+    /// While the gate is closed, takes what a connection has sent from its share.
+    pub(super) fn spend(&mut self, share: &mut Share, sent: Sent) {
+        if self.is_closed()
+            && let Some(cost) = share.spend(sent, self.served())
+        {
+            self.turn = (self.turn.saturating_mul(3).saturating_add(cost) / 4).max(1);
+        }
     }
 
     /// Adds the connections whose turn it is to `conns`, and all of the shards that the node no longer `leads`.
@@ -209,7 +217,7 @@ impl Gate {
             conns.extend(line.waiting.remove(&ticket));
             line.add(self.turn, since, |probe| probe.number.is_none());
             used += u64::from(self.turn);
-            let share = (self.rules.turn << FRACTION) as usize / waiting;
+            let share = (self.turn << FRACTION) as usize / waiting.max(SHARERS_MIN);
             self.served = self.served.wrapping_add(share as u32);
             waiting -= 1;
         }

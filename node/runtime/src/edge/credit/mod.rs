@@ -192,11 +192,7 @@ impl Edge {
             if is_sample {
                 gate.sample(shard, 0, Instant::now());
             }
-            if gate.is_closed()
-                && let Some(cost) = share.spend(sent, gate.served())
-            {
-                gate.note_turn(cost);
-            }
+            gate.spend(share, sent);
             if share.waits() {
                 gate.wait(shard, ticket, conn);
             }

@@ -9,7 +9,7 @@ pub(super) const WRITE: u32 = 8;
 pub(super) const TURN: u32 = 32 * WRITE;
 
 /// What a connection saves up while it is quiet. All connections may spend that much when an overload begins.
-pub(super) const BURST: u32 = 4 * WRITE;
+pub(super) const BURST: u32 = 3 * WRITE;
 
 /// Roughly how much work a message is for the shards. Acknowledgements are free, so a subscriber is never busy.
 #[inline]
@@ -111,8 +111,8 @@ mod tests {
 
     #[test]
     fn a_connection_waits_only_if_it_sends_more_than_those_who_wait_are_served() {
-        assert_eq!(sends(&mut Share::default(), WRITE, 0), Some(4));
-        assert_eq!(sends(&mut Share::default(), WRITE, 4), Some(7));
+        assert_eq!(sends(&mut Share::default(), WRITE, 0), Some(3));
+        assert_eq!(sends(&mut Share::default(), WRITE, 4), Some(5));
         assert_eq!(sends(&mut Share::default(), WRITE, 8), None);
         assert_eq!(sends(&mut Share::default(), 1, 1), None);
     }
@@ -132,6 +132,6 @@ mod tests {
         let mut share = Share::default();
         share.begin_turn();
         assert_eq!(share.spend(Sent::all(2 * BURST), 1000), Some(2 * BURST));
-        assert_eq!(sends(&mut share, WRITE, 0), Some(4));
+        assert_eq!(sends(&mut share, WRITE, 0), Some(3));
     }
 }

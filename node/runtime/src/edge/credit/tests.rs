@@ -139,19 +139,68 @@ fn a_link_that_turns_slow_is_not_taken_for_a_queue_for_good() {
     assert!(rounds[199].len() >= 150, "{}", rounds[199].len());
 }
 
-/// The benchmark `overload`: the bystander sends more messages than a publisher is served, but they are routine.
+/// A model of the benchmark `overload`, with one queue. The bystander sends more messages than a publisher is served,
+/// but they are routine.
 #[test]
-fn a_connection_below_the_share_of_those_who_wait_never_waits() {
-    let mut stand = Stand::closed(Work::Turn);
-    stand.wait(SHARDS[0], 0..300);
-    let (mut bystander, mut publisher) = (Share::default(), Share::default());
-    for _ in 0..1000 {
-        stand.serve(1, Duration::ZERO, 4 * MS);
-        bystander.spend(Sent::all(1), stand.gate.served());
-        assert!(!bystander.waits());
-        publisher.spend(Sent::all(share::WRITE), stand.gate.served());
+fn at_150_percent_the_queue_stays_short_the_shard_busy_and_a_bystander_never_waits() {
+    const PUBLISHERS: usize = 300;
+    const WRITES_PER_MS: usize = 8;
+    const OFFERED_PER_MS: usize = 12;
+    const FRAMES_MAX: usize = 32;
+    enum Job {
+        Write(usize),
+        Probe(u64),
     }
-    assert!(publisher.waits());
+    let (mut stand, mut bystander) = (Stand::new(Work::Turn, false), Share::default());
+    // What is unread, what is unanswered, and the share.
+    let mut publishers = [(0_usize, 0_usize, Share::default()); PUBLISHERS];
+    let (mut queue, costs) = (std::collections::VecDeque::new(), AtomicU32::new(0));
+    let mut idle = 0;
+    for ms in 0..4000 {
+        (0..OFFERED_PER_MS).for_each(|n| publishers[(ms * OFFERED_PER_MS + n) % PUBLISHERS].0 += 1);
+        let mut turns = Vec::new();
+        stand.gate.release(stand.now, |_| true, &mut turns);
+        turns.iter().for_each(|conn| publishers[conn.0 as usize].2.begin_turn());
+        for (number, (unread, unanswered, share)) in publishers.iter_mut().enumerate() {
+            let frames = (*unread).min(FRAMES_MAX - *unanswered);
+            if frames == 0 || share.waits() {
+                continue;
+            }
+            (*unread, *unanswered) = (*unread - frames, *unanswered + frames);
+            queue.extend((0..frames).map(|_| Job::Write(number)));
+            let (cost, has_more) = (frames as u32 * share::WRITE, *unanswered == FRAMES_MAX);
+            if passes(&costs, cost, SAMPLE_COST) {
+                stand.gate.sample(SHARDS[0], 0, stand.now);
+            }
+            stand.gate.spend(share, Sent { cost, has_more });
+            stand.wait(SHARDS[0], share.waits().then_some(number as u64));
+        }
+        if ms % 20 == 0 {
+            stand.gate.spend(&mut bystander, Sent::all(1));
+            assert!(!bystander.waits(), "at {ms} ms");
+        }
+        let number = ms as u64;
+        stand
+            .gate
+            .send(number, stand.now, |_| queue.push_back(Job::Probe(number)));
+        let queued_ms = queue.len() / WRITES_PER_MS;
+        assert!(queued_ms <= if ms < 2000 { 100 } else { 40 }, "{queued_ms} at {ms} ms");
+        stand.now += MS;
+        let mut writes = 0;
+        while writes < WRITES_PER_MS
+            && let Some(job) = queue.pop_front()
+        {
+            match job {
+                Job::Write(of) => (publishers[of].1, writes) = (publishers[of].1 - 1, writes + 1),
+                Job::Probe(number) => _ = stand.gate.answered(SHARDS[0], number, stand.now),
+            }
+        }
+        idle += WRITES_PER_MS - writes;
+    }
+    assert!(idle < 4000 * WRITES_PER_MS / 20, "{idle}");
+    let unread = publishers.map(|(unread, ..)| unread);
+    let (least, most) = (unread.iter().min().unwrap(), unread.iter().max().unwrap());
+    assert!(most - least <= 2 * FRAMES_MAX, "{least} to {most}");
 }
 
 #[test]
