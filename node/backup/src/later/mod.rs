@@ -11,14 +11,14 @@ mod tests;
 mod tokens;
 mod witness;
 
-use futures::TryStreamExt as _;
+use futures::{StreamExt as _, stream};
 use heronry_broker::{admin_access::Credential, devices::Certificate, erasure::Erasure, trust::Withdrawal};
 use heronry_cluster::Write;
 use heronry_xmpp::{hex, jid::BareJid, sasl::ScramKeys};
 
 pub use self::witness::RESTORE_POINT;
 use self::{history::History, tokens::TOKENS};
-use crate::{Head, Result, Store, written};
+use crate::{Error, Head, Result, Store, written};
 
 /// The revocations and erasures between a mark and the end of its backup. Removed accounts, roles and rules are none:
 /// they may be the mistake.
@@ -57,12 +57,20 @@ impl Later {
     pub async fn find(store: &Store, mark: &Head) -> Result<Self> {
         let last = store.last().await?;
         let (mut history, mut series) = (History::after(store, mark).await?, mark.clone());
-        let (mut has_gap, mut segments) = (false, store.segments(mark.number + 1..=last.number));
-        while let Some(segment) = segments.try_next().await? {
+        let numbers = mark.number + 1..=last.number;
+        let (mut has_gap, mut segments) = (false, stream::iter(numbers.clone()).zip(store.segments(numbers)));
+        while let Some((number, segment)) = segments.next().await {
+            // The base after a loss makes up for it, as for any gap.
+            let is_lost = last.replaced_loss(number).is_some();
+            has_gap |= is_lost;
+            let segment = match segment {
+                Err(Error::Damaged(_)) if is_lost => continue,
+                segment => segment?,
+            };
             let head = segment.head.clone();
             let is_after_gap = !head.is_of_series(&series);
             history.take_segment(&head.cluster, segment.into_writes()?, is_after_gap);
-            if is_after_gap && head.base.is_some() {
+            if is_after_gap && head.base.is_some() && !is_lost {
                 // Only a base has what was done in a gap.
                 history.take_base(&head).await?;
                 has_gap |= head.cluster == series.cluster;

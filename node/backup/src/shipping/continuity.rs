@@ -47,6 +47,7 @@ impl Shipper<'_> {
             return Err(Error::Overtaken);
         }
         self.head.reach_time = base.time;
+        self.head.give_up_from(base.after + 1);
         self.begin_after_gap(&format!("the store has lost {name}")).await
     }
 
@@ -111,8 +112,14 @@ impl Shipper<'_> {
     /// Goes on above all numbers that it has used, from what the store still has. The round then begins a series.
     fn skip_lost_segments(&mut self, found: Head) {
         let (number, is_new) = (self.head.number, !self.head.cursors.is_empty());
+        self.head.give_up_from(found.number + 1);
         if found.number > 0 {
-            self.head = Head { number, ..found };
+            let losses = std::mem::take(&mut self.head.losses);
+            self.head = Head {
+                number,
+                losses,
+                ..found
+            };
         } else if let Some(base) = self.head.base {
             self.head.reach_time = base.time;
         }

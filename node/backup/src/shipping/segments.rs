@@ -1,8 +1,11 @@
 //! Writing segments: the entries up to a mark, and the first segment of a series.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use futures::future::try_join_all;
-use heronry_cluster::{NodeId, ShardId, encode_writes};
+use heronry_cluster::{NodeId, ShardId, decode_batches, encode_writes};
+use heronry_node_clock::micros;
 use heronry_proto::backup::{LogCursor, LogPage};
 
 use super::{Shipper, marking::Mark};
@@ -10,11 +13,14 @@ use crate::{
     Error, Head, Result, Store, bans,
     error::unavailable,
     questions::{Question, Reading},
-    store::OBJECT_BYTES,
+    store::{OBJECT_BYTES, Pause},
 };
 
 /// Shards whose logs are read at a time.
 const READS_MAX: usize = 16;
+
+/// A mark that is later than its interval by more than this ends a [`Pause`].
+const LATE_MAX: Duration = Duration::from_secs(5);
 
 impl Shipper<'_> {
     /// Begins a series where the logs are now. Its base is still to be written.
@@ -47,6 +53,14 @@ impl Shipper<'_> {
     /// Writes all entries before a mark. `false`: some are gone, or are not those of the series.
     pub(super) async fn ship(&mut self, mark: &Mark) -> Result<bool> {
         let (mut head, mut writes) = (self.head.next(), Vec::new());
+        let current_until = self.marked.max(head.time);
+        let late_before = mark
+            .time
+            .saturating_sub(micros(self.cluster.backups.config.backup.mark_interval + LATE_MAX));
+        let is_late = head.base.is_some() && current_until < late_before;
+        // Bans and the writes of an attempt that has broken off have no known time.
+        let is_changed = head.last_change > head.reach || self.cluster.backups.map()?.bans > head.bans;
+        let mut first_change = if is_changed { 0 } else { u64::MAX };
         loop {
             // A successor has a cursor only when its parent is read up to the cut.
             let behind = head.cursors.iter().filter_map(|cursor| {
@@ -65,6 +79,12 @@ impl Shipper<'_> {
             for page in try_join_all(reads).await? {
                 let Some(page) = page else { return Ok(false) };
                 writes.extend_from_slice(&page.writes);
+                if is_late {
+                    let batches = decode_batches(page.writes)?
+                        .into_iter()
+                        .filter(|batch| !batch.writes.is_empty());
+                    first_change = batches.fold(first_change, |first, batch| first.min(batch.at.0));
+                }
                 for cursor in page.cursors {
                     match head.cursors.binary_search_by_key(&cursor.shard, |it| it.shard) {
                         Ok(place) => head.cursors[place] = cursor,
@@ -84,6 +104,16 @@ impl Shipper<'_> {
             let (changes, number) = bans::since(&self.cluster.backups.member()?, head.bans).await?;
             writes.extend_from_slice(&encode_writes(changes));
             head.bans = number;
+        }
+        // Marks have whole milliseconds.
+        let from = current_until.max(first_change / 1000 * 1000);
+        if is_late && from < late_before {
+            head.pause = Some(Pause {
+                mark: head.reach,
+                from,
+                until: mark.time,
+            });
+            (head.gap_from, head.gap_until) = (from, mark.time);
         }
         self.note_mark(&mut head, mark);
         self.append(head, writes).await?;

@@ -20,6 +20,8 @@ pub struct Checked {
     pub times: Vec<RangeInclusive<u64>>,
     /// The objects that were read.
     pub objects: u64,
+    /// Whether the store has lost objects within the time that is kept, and the cluster has written a new base since.
+    pub has_replaced_loss: bool,
 }
 
 /// A check on its way from the oldest segment to the newest.
@@ -41,8 +43,8 @@ impl Store {
     /// Reads every object that is kept, and calls `count` for each.
     ///
     /// # Errors
-    /// For the first that is missing or damaged, with the times that are left. A lost base that the cluster has
-    /// replaced is a gap like any other.
+    /// For the first that is missing or damaged, with the times that are left. A loss that the cluster has made
+    /// up for with a new base is a gap like any other.
     pub async fn check(&self, count: impl Fn()) -> Result<Checked> {
         loop {
             let Check {
@@ -95,12 +97,14 @@ impl Store {
         check.whole_from = next;
         for (_, folder) in self.numbered(&LOG.into()).await? {
             let mut listed = self.numbered(&folder).await?;
-            listed.retain(|(number, _)| (next..=end).contains(number));
+            listed.retain(|(number, _)| {
+                (next..=end).contains(number) && check.found.last.replaced_loss(*number).is_none()
+            });
             let read = |(number, _)| async move { (number, self.segment(number).await) };
             let mut segments = stream::iter(listed).map(read).buffered(AHEAD);
             while let Some((number, segment)) = segments.next().await {
                 if number > next {
-                    check.note(self.missing(&segment_name(next)), number - 1)?;
+                    check.skip(self, next, number - 1)?;
                 }
                 if let Err(error) = check.take(self, segment, count).await {
                     check.note(error, number)?;
@@ -124,12 +128,23 @@ impl Check {
         Ok(())
     }
 
-    /// Whether the cluster has declared all times of a base a gap and has closed that, and no earlier time needs the base.
-    fn is_in_gap(&self, head: &Head, base: Base) -> bool {
-        let Checked { last, times, .. } = &self.found;
-        (last.gap_from..last.gap_until).contains(&base.time)
-            && head.number < last.series
-            && (times.is_empty() || head.is_of_series(&self.mark))
+    /// Goes on behind segments that are missing or given up. They are no damage if the cluster has replaced them all. If no
+    /// time precedes them, it is enough that it has replaced some: the store was emptied.
+    fn skip(&mut self, store: &Store, first: u64, last: u64) -> Result<()> {
+        let Checked { last: head, times, .. } = &self.found;
+        let is_replaced = match times.is_empty() {
+            true => head
+                .losses
+                .iter()
+                .any(|loss| (first..=last).contains(&loss.last) && head.replaced_loss(loss.last).is_some()),
+            false => head.replaced_loss(first).is_some_and(|loss| loss.last == last),
+        };
+        if !is_replaced {
+            return self.note(store.missing(&segment_name(first)), last);
+        }
+        self.found.has_replaced_loss = true;
+        (self.whole_from, self.before, self.mark) = (last, None, Head::default());
+        Ok(())
     }
 
     async fn take(&mut self, store: &Store, segment: Result<Object>, count: &impl Fn()) -> Result<()> {
@@ -143,10 +158,6 @@ impl Check {
             .filter(|base| head.reach == head.number && base.after >= self.whole_from)
         {
             if self.mark.base != head.base {
-                if self.is_in_gap(&head, base) && store.lacking_part(base).await?.is_some() {
-                    (self.whole_from, self.before, self.mark) = (head.number, Some(head), Head::default());
-                    return Ok(());
-                }
                 let mut parts = store.writes((0..base.parts).map(|part| part_name(base.after, part)), &head);
                 while parts.try_next().await?.is_some() {
                     count();
@@ -154,7 +165,13 @@ impl Check {
                 self.found.objects += base.parts;
             }
             let known = self.found.times.pop_if(|_| head.is_of_series(&self.mark));
-            let from = known.map_or(head.time, |times| *times.start());
+            let from = match (known, head.pause_after(self.mark.number)) {
+                (Some(times), Some(pause)) => {
+                    self.found.times.push(*times.start()..=pause.from);
+                    head.time
+                }
+                (known, _) => known.map_or(head.time, |times| *times.start()),
+            };
             self.found.times.push(from..=head.time);
             self.mark = head.clone();
         }

@@ -8,6 +8,9 @@ use crate::secrets::Secrets;
 /// The fenced clusters that a head remembers.
 const FENCED_MAX: usize = 64;
 
+/// The losses that a head remembers. An older one counts as damage again.
+const LOSSES_MAX: usize = 32;
+
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Object {
     /// In a base, only `cluster` and `series` are set.
@@ -92,6 +95,36 @@ pub struct Head {
     /// The clusters that have had the path.
     #[prost(string, repeated, tag = "25")]
     pub(crate) fenced: Vec<String>,
+    /// The oldest first.
+    #[prost(message, repeated, tag = "26")]
+    pub(crate) losses: Vec<Loss>,
+    /// The last one. The mark before it has the one before.
+    #[prost(message, optional, tag = "27")]
+    pub(crate) pause: Option<Pause>,
+}
+
+/// The last segments of a series, which the cluster has given up because the store has lost some of them, or their base.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(crate) struct Loss {
+    #[prost(uint64, tag = "1")]
+    pub(crate) first: u64,
+    #[prost(uint64, tag = "2")]
+    pub(crate) last: u64,
+}
+
+/// A time in which rows changed and no mark was taken, as while the store hung. No write is missing, but no mark has the rows
+/// of that time.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(crate) struct Pause {
+    /// The segment of the mark before it.
+    #[prost(uint64, tag = "1")]
+    pub(crate) mark: u64,
+    /// Until when that mark had the current rows.
+    #[prost(uint64, tag = "2")]
+    pub(crate) from: u64,
+    /// The time of the next mark.
+    #[prost(uint64, tag = "3")]
+    pub(crate) until: u64,
 }
 
 /// All rows, each as of some moment after a segment.
@@ -139,6 +172,27 @@ impl Head {
             is_last: false,
             ..self.next_series(now)
         }
+    }
+
+    /// Notes that its segments from this one on are lost. A new series has to follow.
+    pub(crate) fn give_up_from(&mut self, first: u64) {
+        self.losses.retain(|loss| (self.floor..first).contains(&loss.last));
+        self.losses.drain(..self.losses.len().saturating_sub(LOSSES_MAX - 1));
+        self.losses.push(Loss {
+            first,
+            last: self.number,
+        });
+    }
+
+    /// The loss that has a segment, if a later base has made up for it.
+    pub(crate) fn replaced_loss(&self, segment: u64) -> Option<Loss> {
+        let has = |loss: &Loss| (loss.first..=loss.last).contains(&segment) && loss.last < self.last_base;
+        self.losses.iter().copied().find(has)
+    }
+
+    /// Its pause, if that follows the mark in this segment.
+    pub(crate) fn pause_after(&self, mark: u64) -> Option<Pause> {
+        self.pause.filter(|pause| pause.mark == mark)
     }
 
     /// Whether no write is missing between the two.

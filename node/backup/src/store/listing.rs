@@ -7,7 +7,7 @@ use object_store::prefix::PrefixStore;
 use super::{Head, Store};
 use crate::{Error, Result};
 
-/// The marks that are restored from one base.
+/// Marks that are restored from one base, and have no pause between them.
 struct Period {
     /// The time of the first.
     from: u64,
@@ -54,6 +54,13 @@ impl Store {
         // The end of the period that follows, if that can be restored.
         let mut next: Option<Head> = None;
         while mark >= last.floor.max(1) {
+            if let Some(loss) = last.replaced_loss(mark) {
+                (mark, next) = match self.segment(loss.first.saturating_sub(1)).await {
+                    Err(Error::Damaged(_)) => break,
+                    before => (before?.head.reach.min(mark - 1), None),
+                };
+                continue;
+            }
             let period = match self.period_until(mark, last.floor).await {
                 Ok(Some(period)) => period,
                 Ok(None) => break,
@@ -62,8 +69,13 @@ impl Store {
                 Err(error) => return Err(error),
             };
             if period.has_base {
-                let sequel = times.pop_if(|_| next.as_ref().is_some_and(|it| it.is_of_series(&period.end)));
-                times.push(period.from..=sequel.map_or(period.end.time, |it| *it.end()));
+                let later = next.filter(|it| it.is_of_series(&period.end));
+                let until = match later.map(|it| it.pause_after(mark)) {
+                    Some(Some(pause)) => Some(pause.from),
+                    Some(None) => times.pop().map(|it| *it.end()),
+                    None => None,
+                };
+                times.push(period.from..=until.unwrap_or(period.end.time));
             }
             mark = period.earlier.min(mark - 1);
             next = period.has_base.then_some(period.end);
@@ -78,6 +90,17 @@ impl Store {
         let Some(base) = end.base.filter(|base| base.after >= floor) else {
             return Ok(None);
         };
+        let has_base = self.lacking_part(base).await?.is_none();
+        if let Some(pause) = end.pause.filter(|pause| pause.mark > base.after)
+            && self.segment(pause.mark).await?.head.base == end.base
+        {
+            return Ok(Some(Period {
+                from: pause.until,
+                end,
+                earlier: pause.mark,
+                has_base,
+            }));
+        }
         // A binary search for the first mark with this base.
         let (mut low, mut high, mut from) = (base.after + 1, mark, end.time);
         while low < high {
@@ -92,7 +115,7 @@ impl Store {
             from,
             end,
             earlier: self.segment(high - 1).await?.head.reach,
-            has_base: self.lacking_part(base).await?.is_none(),
+            has_base,
         }))
     }
 }

@@ -34,7 +34,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-pub(crate) use self::head::{Base, Object};
+pub(crate) use self::head::{Base, Object, Pause};
 use self::seal::{SealKey, Unsealed};
 pub use self::{checking::Checked, head::Head};
 use crate::{Error, Result, error::unavailable, metrics};

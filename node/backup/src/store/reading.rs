@@ -93,11 +93,24 @@ impl Store {
         let last = self.readable_head(end).await?;
         self.reach_of(&last)?;
         let is_kept = |head: &Head| head.base.is_some_and(|base| base.after >= last.floor);
-        if let Some(found) = self.search(&last, at).await?.filter(is_kept)
-            && (found.time == at
-                || (found.number < end && self.segment(found.number + 1).await?.head.is_of_series(&found)))
-        {
-            return Ok(self.segment(found.reach).await?.head);
+        if let Some(found) = self.search(&last, at).await?.filter(is_kept) {
+            let next = match found.time < at && found.number < end && last.replaced_loss(found.number + 1).is_none() {
+                true => Some(self.segment(found.number + 1).await?.head).filter(|next| next.is_of_series(&found)),
+                false => None,
+            };
+            let pause = next.as_ref().and_then(|next| next.pause_after(found.reach));
+            if let Some(pause) = pause.filter(|pause| pause.from < at) {
+                return Err(Error::Unusable(format!(
+                    "{} does not have {}: the nearest times that it has are {} and {}",
+                    self.url,
+                    written(at),
+                    written(pause.from),
+                    written(pause.until)
+                )));
+            }
+            if found.time == at || next.is_some() {
+                return Ok(self.segment(found.reach).await?.head);
+            }
         }
         Err(Error::Unusable(match at > last.reach_time {
             true => format!(

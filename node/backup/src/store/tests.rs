@@ -175,12 +175,61 @@ async fn the_times_of_a_lost_base_are_not_listed_and_advice_fits_the_damage() {
 }
 
 #[tokio::test]
-async fn a_lost_base_is_no_damage_once_the_cluster_has_replaced_it() {
+async fn a_loss_is_no_damage_once_the_cluster_has_replaced_it() {
+    let all = Vec::from_iter((1..=6).map(segment_name).chain([part_name(1, 0), part_name(4, 0)]));
+    for (lost, times) in [
+        (vec![part_name(4, 0)], [(11, 13), (31, 33)].as_slice()),
+        (vec![segment_name(6)], &[(11, 13), (31, 33)]),
+        (all, &[(31, 33)]),
+    ] {
+        let mut written = Written::new("one").await;
+        for name in &lost {
+            fs::remove_file(written.path(name)).unwrap();
+        }
+        assert!(written.times().await.is_err(), "{lost:?}");
+        written.head.losses = vec![head::Loss { first: 5, last: 7 }];
+        written.add(33).await;
+        assert_eq!(written.times().await.unwrap(), times, "{lost:?}");
+        let oldest = written.store.mark(Some(times[0].0 * SECOND)).await.unwrap();
+        let later = crate::Later::find(&written.store, &oldest).await.unwrap();
+        assert_eq!(later.has_gap, times.len() > 1, "{lost:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_loss_excuses_no_other_object_and_nothing_before_the_new_base() {
+    for (name, first, last) in [(segment_name(3), 5, 7), (part_name(8, 0), 9, 10)] {
+        let mut written = Written::new("one").await;
+        fs::remove_file(written.path(&name)).unwrap();
+        written.head.losses = vec![head::Loss { first, last }];
+        written.add(33).await;
+        assert!(written.times().await.unwrap_err().to_string().contains(&name), "{name}");
+    }
+}
+
+#[tokio::test]
+async fn the_times_of_a_pause_are_neither_listed_nor_restored() {
     let mut written = Written::new("one").await;
-    fs::remove_file(written.path(&part_name(4, 0))).unwrap();
-    (written.head.gap_from, written.head.gap_until) = (0, 31 * SECOND);
-    written.add(33).await;
-    assert_eq!(written.times().await.unwrap(), [(11, 13), (31, 33)]);
+    for (from, until) in [(35, 45), (46, 55)] {
+        written.head.pause = Some(Pause {
+            mark: written.head.number,
+            from: from * SECOND,
+            until: until * SECOND,
+        });
+        written.add(until).await;
+        written.add(until + 1).await;
+    }
+    assert_eq!(written.times().await.unwrap(), [(11, 16), (31, 35), (45, 46), (55, 56)]);
+    for (time, row) in [(35.0, "32"), (45.0, "45"), (45.5, "45"), (46.0, "46"), (55.5, "55")] {
+        assert_eq!(written.at(time).await, row);
+    }
+    assert!(
+        written
+            .at(35.1)
+            .await
+            .ends_with("are 1970-01-01T00:00:35.000Z and 1970-01-01T00:00:45.000Z")
+    );
+    assert!(written.at(54.9).await.starts_with(" does not have"));
 }
 
 #[tokio::test]

@@ -135,7 +135,17 @@ async fn list_times(store: &Store, is_json: bool) -> Result<(), Failure> {
     let bar = progress::bar(None).with_message("checking");
     let checked = store.check(|| bar.tick()).await;
     bar.finish_and_clear();
-    let Checked { last, times, objects } = checked?;
+    let Checked {
+        last,
+        times,
+        objects,
+        has_replaced_loss,
+    } = checked?;
+    if has_replaced_loss {
+        crate::note(
+            "the store has lost objects, and the cluster has written a new base since: their times cannot be restored",
+        );
+    }
     let times = times
         .iter()
         .map(|times| (written(*times.start()), written(*times.end())));

@@ -299,6 +299,29 @@ fn a_store_that_hangs_holds_up_no_device_and_its_gap_is_closed_also_at_a_standby
 }
 
 #[test]
+fn the_times_without_marks_while_a_store_hangs_are_a_gap_although_no_write_is_missing() {
+    play(
+        |_| (),
+        |site| {
+            let began = BEGUN + 1000 * site.world.now;
+            site.backup.delay(20_000);
+            site.pass(15_000);
+            site.backup.delay(0);
+            site.pass(10_000);
+            let (status, times) = (site.catches_up(1), site.backup.times());
+            assert_eq!(times.len(), 2, "{times:?}");
+            assert_eq!(
+                (status.gap_from, status.gap_until),
+                (*times[0].end(), *times[1].start())
+            );
+            assert!(status.gap_from < began + 2_000_000, "{status:?}");
+            assert!(finish(site.backup.store.mark(Some(began + 10_000_000))).is_err());
+            assert_eq!(finish(site.backup.store.outline()).unwrap().unwrap().1, times);
+        },
+    );
+}
+
+#[test]
 fn old_objects_are_deleted_and_the_kept_time_can_be_restored() {
     play(
         |config| config.backup.keep = Duration::from_secs(6),

@@ -328,7 +328,10 @@ def check_a_store_that_was_emptied_gets_a_new_base(bench):
     old.add("later").reached()
     assert old.metric("heronry_backup_gaps_total") == 1
     new = Site(bench, 1).up()
-    new.refuses(4, f"is missing; {old.backup()['gap']['until'][:19]}", "restore", folder, "--check")
+    checked = new.attempt("restore", folder, "--check", "--json")
+    assert checked.returncode == 0 and "the store has lost objects" in checked.stderr, checked
+    [times] = new.json("restore", folder, "--check")["times"]
+    assert times["from"][:19] == old.backup()["gap"]["until"][:19]
     assert new.json("restore", folder, "--at", before)["accounts"] == 3
     has_all(new)
 

@@ -115,6 +115,7 @@ def check_a_share_that_is_missing_or_older_is_never_healthy_in_silence(bench):
     site.process.send_signal(signal.SIGCONT)
     until(lambda: (site.backup()["gap"] or {}).get("until"))
     restores(2)
+    site.command("restore", str(mount), "--check")
 
     restart_without_share()
     site.command("cluster", "promote", "--force")
