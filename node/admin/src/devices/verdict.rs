@@ -32,6 +32,7 @@ pub(super) fn verdict(found: &WhyNotReply, now: u64) -> (Outcome, String) {
         return match invalid_payload(found, now)
             .or_else(|| denial(found, device))
             .or_else(|| refusal(found, now))
+            .or_else(|| trouble_before_leaving(found, now))
         {
             Some((outcome, sentence)) => (outcome, format!("{sentence} Besides, {offline}")),
             None => (Outcome::Offline, offline),
@@ -43,9 +44,7 @@ pub(super) fn verdict(found: &WhyNotReply, now: u64) -> (Outcome, String) {
     {
         return obstacle;
     }
-    let mut troubles = found.incidents.iter().filter(|it| is_trouble(it, found, now));
-    if let Some(newest) = troubles.next() {
-        let incident = troubles.find(|it| explains(it, newest)).unwrap_or(newest);
+    if let Some(incident) = most_telling(found.incidents.iter().filter(|it| is_trouble(it, found, now))) {
         let sentence = format!("{name} is connected, but lately {}.", sentence(incident));
         return (Outcome::Troubled, sentence);
     }
@@ -214,6 +213,39 @@ fn refusal(found: &WhyNotReply, now: u64) -> Option<(Outcome, String)> {
     Some((Outcome::Troubled, format!("Lately {}.", sentence(incident))))
 }
 
+/// What went wrong for a device that has left by itself, however long ago. Its end alone would suggest that all is well.
+fn trouble_before_leaving(found: &WhyNotReply, now: u64) -> Option<(Outcome, String)> {
+    let is_end = |it: &&Incident| matches!(it.kind(), Kind::Login | Kind::Disconnect) && it.device.contains('@');
+    let end = found.incidents.iter().find(is_end);
+    let has_ended_by = |cause: Cause| end.is_some_and(|end| end.cause == cause.name());
+    let matters = |it: &&Incident| match it.kind() {
+        Kind::Login | Kind::Disconnect => false,
+        // Many clients answer a refusal by closing their socket.
+        Kind::Refusal if end.is_none() || has_ended_by(Cause::SocketClosed) => true,
+        Kind::Refusal | Kind::Loss | Kind::Delay | Kind::Warning => has_ended_by(Cause::Closed),
+    };
+    let left = end.map_or(now, |end| end.last);
+    let incident = most_telling(
+        found
+            .incidents
+            .iter()
+            .filter(matters)
+            .filter(|it| is_trouble(it, found, left)),
+    )?;
+    let when = if now < incident.last.saturating_add(LATELY) {
+        "Lately"
+    } else {
+        "Earlier"
+    };
+    Some((Outcome::Troubled, format!("{when} {}.", sentence(incident))))
+}
+
+/// The newest of some incidents, or the refusal that explains it.
+fn most_telling<'a>(mut incidents: impl Iterator<Item = &'a Incident>) -> Option<&'a Incident> {
+    let newest = incidents.next()?;
+    Some(incidents.find(|it| explains(it, newest)).unwrap_or(newest))
+}
+
 /// The verdict about a connected device that is not subscribed to the topic, if there is a topic.
 fn no_subscription(found: &WhyNotReply, device: &Device) -> Option<(Outcome, String)> {
     let (name, topic) = (&device.address, &found.topic);
@@ -353,6 +385,43 @@ mod tests {
             });
             assert_eq!(refused.0, outcome);
         }
+    }
+
+    #[test]
+    fn a_goodbye_hides_nothing_that_went_wrong_before_it() {
+        let after = |trouble: Incident, end: Cause, last: u64| {
+            judged(|found, device| {
+                device.sessions.clear();
+                *found = WhyNotReply::default();
+                found.incidents = vec![
+                    Incident {
+                        last,
+                        ..incident(Kind::Disconnect, end, "", 1)
+                    },
+                    trouble,
+                ];
+            })
+        };
+        let denied = |last| Incident {
+            last,
+            ..incident(Kind::Refusal, Cause::DeniedPublish, "t", 1)
+        };
+        let expected = "Lately a request for t was refused because access rules did not let it publish. Besides, a@x/c is \
+            not connected: its connection ended because it said goodbye.";
+        let now = 2 * LATELY;
+        assert_eq!(
+            after(denied(now), Cause::Closed, now),
+            (Outcome::Troubled, expected.to_owned())
+        );
+        assert_eq!(
+            after(denied(1), Cause::Closed, 2).1,
+            expected.replace("Lately", "Earlier")
+        );
+        assert_eq!(after(denied(1), Cause::Closed, now).0, Outcome::Offline);
+        assert_eq!(after(denied(now), Cause::SocketClosed, now).0, Outcome::Troubled);
+        assert_eq!(after(denied(now), Cause::KeepAlive, now).0, Outcome::Offline);
+        let lost = incident(Kind::Loss, Cause::QueueFull, "", 1);
+        assert_eq!(after(lost, Cause::Closed, now).0, Outcome::Troubled);
     }
 
     #[test]
