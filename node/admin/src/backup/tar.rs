@@ -19,7 +19,38 @@ const KIND: usize = 156;
 /// The most entries of an archive: a backup has a file for each shard, and two more.
 const ENTRIES_MAX: usize = 1 << 17;
 
+/// The most bytes of a long name, or of the extended header that has one.
+const EXTENSION_BYTES_MAX: u64 = 1 << 20;
+
 type Header = [u8; BLOCK];
+
+/// What entries say about the next one, whose header has no room for it.
+#[derive(Default)]
+struct Extension {
+    path: Option<String>,
+    size: Option<u64>,
+}
+
+impl Extension {
+    /// Takes a long name of GNU tar, or the lines `LENGTH KEY=VALUE` of POSIX's extended header (pax).
+    fn add(&mut self, kind: u8, content: &[u8]) {
+        let content = String::from_utf8_lossy(content);
+        if kind == b'L' {
+            self.path = Some(content.trim_end_matches('\0').to_owned());
+            return;
+        }
+        for record in content
+            .lines()
+            .filter_map(|line| line.split_once(' ')?.1.split_once('='))
+        {
+            match record {
+                ("path", path) => self.path = Some(path.to_owned()),
+                ("size", size) => self.size = size.parse().ok(),
+                _ => {}
+            }
+        }
+    }
+}
 
 /// Writes the files of a backup. The manifest comes last, so that an archive that has broken off is no backup.
 pub(crate) fn pack(directory: &Path, out: &mut impl Write) -> io::Result<()> {
@@ -43,6 +74,7 @@ pub(crate) fn pack(directory: &Path, out: &mut impl Write) -> io::Result<()> {
 /// [`io::ErrorKind::InvalidData`] or [`io::ErrorKind::UnexpectedEof`] for what is no whole archive, and
 /// [`io::ErrorKind::AlreadyExists`] for one with several backups.
 pub fn unpack(mut archive: impl Read, directory: &Path) -> io::Result<()> {
+    let mut extension = Extension::default();
     for _ in 0..ENTRIES_MAX {
         let mut header = [0; BLOCK];
         archive.read_exact(&mut header)?;
@@ -51,9 +83,23 @@ pub fn unpack(mut archive: impl Read, directory: &Path) -> io::Result<()> {
         }
         let size = number(&header[SIZE]).filter(|_| number(&header[CHECKSUM]) == Some(checksum(&header)));
         let size = size.ok_or_else(|| invalid("it is no tar archive, or is compressed"))?;
-        let name = text(&header[NAME]).rsplit('/').next().unwrap_or_default();
+        let is_extension = matches!(header[KIND], b'L' | b'x');
+        let own = if is_extension {
+            Extension::default()
+        } else {
+            std::mem::take(&mut extension)
+        };
+        let (path, size) = (
+            own.path.as_deref().unwrap_or_else(|| text(&header[NAME])),
+            own.size.unwrap_or(size),
+        );
+        let name = path.rsplit('/').next().unwrap_or_default();
         let mut content = archive.by_ref().take(size);
-        if matches!(header[KIND], b'0' | 0) && (name == MANIFEST || file::is_ours(name)) {
+        if is_extension {
+            let mut bytes = Vec::new();
+            content.by_ref().take(EXTENSION_BYTES_MAX).read_to_end(&mut bytes)?;
+            extension.add(header[KIND], &bytes);
+        } else if matches!(header[KIND], b'0' | 0) && (name == MANIFEST || file::is_ours(name)) {
             let mut options = OpenOptions::new();
             options.create_new(true).write(true).mode(0o600);
             io::copy(&mut content, &mut options.open(directory.join(name))?)?;

@@ -188,6 +188,12 @@ def check_commands_take_what_operators_have_and_guess_nothing(bench):
     assert [it["kind"] for it in listed] == ["continuous", "single", "archive", "archive"]
     assert site.json("backup", "list")[0]["times"][0]["from"] == site.json("restore", f"{folder}/all", "--check")["times"][0]["from"]
 
+    deep = bench.directory / ("long" * 30)
+    shutil.copytree(folder / "monday", deep)
+    for form in ("gnu", "pax"):
+        subprocess.run(["tar", f"--format={form}", "-cf", "deep.tar", deep.name], cwd=bench.directory, check=True)
+        assert site.json("restore", f"{bench.directory}/deep.tar", "--check")["accounts"] == 1
+
     for content, code, words in ((archive[:1500], 4, "truncated"), (b'{"status": 401}', 2, "neither a tar")):
         (folder / "bad").write_bytes(content)
         site.refuses(code, words, "restore", f"{folder}/bad", "--check")
