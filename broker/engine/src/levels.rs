@@ -294,3 +294,5 @@ pub const PROGRESS: u32 = 30;
 pub const RESUMED_LINKS: u32 = 30;
 /// Shards answer the DISCONNECT of a connection that they have ended with success, and edges wait for that answer.
 pub const LATE_DISCONNECTS: u32 = 30;
+/// Dry runs of imports of accounts.
+pub const TRIED_IMPORTS: u32 = 30;

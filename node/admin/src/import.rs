@@ -4,15 +4,20 @@
 
 use std::{mem, sync::Arc, time::Duration};
 
-use futures::{StreamExt as _, TryFutureExt as _, TryStreamExt as _, future::BoxFuture, stream::FuturesUnordered};
+use futures::{
+    StreamExt as _, TryStreamExt as _,
+    future::BoxFuture,
+    stream::{self, FuturesUnordered},
+};
 use heronry_broker::{
     identity::IdentityError,
-    shard::{Existing, Imported, ImportedAccount},
+    shard::{Existing, Imported, ImportedAccount, Listed},
 };
-use heronry_node_control::{BrokerError, DynBroker, patience::patiently_until};
+use heronry_node_control::{BrokerError, DynBroker, UserFilter, patience::patiently_until, patiently};
 use heronry_proto::admin::{
     ExistingUsers, ImportedUser, UserImportRefusal, UserImportReply, UserImportRequest, imported_user,
 };
+use heronry_xmpp::sasl::ScramKeys;
 use prost::Message as _;
 use tokio::{sync::mpsc, time::Instant};
 use tokio_stream::wrappers::ReceiverStream;
@@ -30,6 +35,9 @@ const REQUEST_USERS_MAX: usize = 4096;
 
 /// Requests whose accounts are checked, and keys derived, at a time.
 const PREPARED_AT_ONCE: usize = 2;
+
+/// Accounts of a request whose present keys are looked up at a time.
+const LOOKED_UP_AT_ONCE: usize = 32;
 
 /// How long a lane may be unavailable before its accounts are refused.
 const UNAVAILABLE_MAX: Duration = Duration::from_secs(60);
@@ -53,12 +61,21 @@ type Requests = Replies<UserImportRequest>;
 struct Import {
     service: AdminService,
     existing: Existing,
+    mode: Mode,
     lanes: Vec<Lane>,
     clearances: Clearances,
     preparing: FuturesUnordered<BoxFuture<'static, Result<Vec<Prepared>, Status>>>,
     /// Batches under way, `limits.import_batches_max` at most. Full: the stream is not read.
     committing: FuturesUnordered<BoxFuture<'static, Committed>>,
     replies: mpsc::Sender<Result<UserImportReply, Status>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Real,
+    DryRun,
+    /// A dry run below its feature level. It gets no replies, as from an older program.
+    Ignored,
 }
 
 /// Accounts that wait until they are a batch.
@@ -89,7 +106,6 @@ struct Committed {
 impl AdminService {
     /// Begins to import accounts. It ends early when the replies are dropped.
     pub(super) fn import_accounts(&self, requests: Requests) -> Replies<UserImportReply> {
-        self.audit("import-accounts", self.caller().domain.as_deref().unwrap_or("*"));
         let (replies, answers) = mpsc::channel(REPLIES_WAITING);
         tokio::spawn(Import::new(self.clone(), replies).run(requests));
         ReceiverStream::new(answers).boxed()
@@ -101,6 +117,7 @@ impl Import {
         Self {
             service,
             existing: Existing::default(),
+            mode: Mode::Real,
             lanes: Vec::new(),
             clearances: Clearances::default(),
             preparing: FuturesUnordered::new(),
@@ -139,9 +156,13 @@ impl Import {
                 request = next, if !ended && self.preparing.len() < PREPARED_AT_ONCE => match request.map_err(silent)?? {
                     Some(request) => {
                         if mem::take(&mut first) {
-                            self.existing = existing(&request);
+                            self.begin(&request).await;
                         }
-                        self.prepare(request.users)?;
+                        match self.mode {
+                            Mode::Real => self.prepare(request.users)?,
+                            Mode::DryRun => self.prepare(request.dry_run_users)?,
+                            Mode::Ignored => {}
+                        }
                     }
                     None => ended = true,
                 },
@@ -157,6 +178,29 @@ impl Import {
                 }
             }
         }
+    }
+
+    /// Takes from the first request how all are treated. A dry run is audited too, because it compares passwords.
+    async fn begin(&mut self, request: &UserImportRequest) {
+        self.existing = existing(request);
+        if !request.dry_run_users.is_empty() {
+            self.mode = match self
+                .service
+                .broker()
+                .user_try_import(Vec::new().into(), self.existing)
+                .await
+            {
+                Err(BrokerError::Refused(_)) => Mode::Ignored,
+                _ => Mode::DryRun,
+            };
+        }
+        let act = if self.mode == Mode::Real {
+            "import-accounts"
+        } else {
+            "try-import"
+        };
+        self.service
+            .audit(act, self.service.caller().domain.as_deref().unwrap_or("*"));
     }
 
     async fn warn(&mut self) -> Result<(), Status> {
@@ -177,20 +221,8 @@ impl Import {
                 users.len()
             )));
         }
-        let service = self.service.clone();
-        let prepared = tokio::task::spawn_blocking(move || {
-            let prepare = |user: ImportedUser| {
-                let (number, jid) = (user.number, user.jid.clone());
-                let account = account(&service, user).map_err(|status| status.message().to_owned());
-                Prepared {
-                    user: User { number, jid },
-                    account,
-                }
-            };
-            users.into_iter().map(prepare).collect()
-        });
-        let failed = |error| Status::internal(format!("accounts could not be checked: {error}"));
-        self.preparing.push(Box::pin(prepared.map_err(failed)));
+        self.preparing
+            .push(Box::pin(prepared(self.service.clone(), users, self.existing)));
         Ok(())
     }
 
@@ -229,9 +261,9 @@ impl Import {
                 self.report(committed).await?;
             }
         }
-        let (service, existing) = (self.service.clone(), self.existing);
+        let (service, existing, mode) = (self.service.clone(), self.existing, self.mode);
         self.committing.push(Box::pin(async move {
-            let results = write(service.broker(), accounts.into(), existing).await;
+            let results = write(service.broker(), accounts.into(), existing, mode).await;
             Committed { users, results }
         }));
         Ok(())
@@ -263,7 +295,9 @@ impl Import {
     }
 
     async fn reply(&mut self, reply: UserImportReply) -> Result<(), Status> {
-        metrics::imported(&reply);
+        if self.mode == Mode::Real {
+            metrics::imported(&reply);
+        }
         // A caller that reads nothing must not keep the turn of all imports.
         let unread = |_| Status::deadline_exceeded("the import has ended, because its replies were not read");
         self.replies.send_timeout(Ok(reply), UNREAD_MAX).await.map_err(unread)
@@ -275,18 +309,78 @@ async fn write(
     broker: &dyn DynBroker,
     accounts: Arc<[ImportedAccount]>,
     existing: Existing,
+    mode: Mode,
 ) -> Result<Vec<Imported>, BrokerError> {
     let until = Instant::now() + UNAVAILABLE_MAX;
-    patiently_until(until, || broker.user_import(Arc::clone(&accounts), existing)).await
+    match mode {
+        Mode::Real => patiently_until(until, || broker.user_import(Arc::clone(&accounts), existing)).await,
+        Mode::DryRun | Mode::Ignored => {
+            patiently_until(until, || broker.user_try_import(Arc::clone(&accounts), existing)).await
+        }
+    }
 }
 
-fn account(service: &AdminService, user: ImportedUser) -> Result<ImportedAccount, Status> {
+/// Checks the accounts of a request, and derives their keys.
+async fn prepared(
+    service: AdminService,
+    users: Vec<ImportedUser>,
+    existing: Existing,
+) -> Result<Vec<Prepared>, Status> {
+    let compares = existing != Existing::Keep;
+    let present = Vec::from_iter(users.iter().map(|user| present_account(&service, user, compares)));
+    let present: Vec<_> = stream::iter(present).buffered(LOOKED_UP_AT_ONCE).collect().await;
+    let prepared = tokio::task::spawn_blocking(move || {
+        let prepare = |(user, present): (ImportedUser, Option<Listed>)| {
+            let (number, jid) = (user.number, user.jid.clone());
+            let account = account(&service, user, present).map_err(|status| status.message().to_owned());
+            Prepared {
+                user: User { number, jid },
+                account,
+            }
+        };
+        users.into_iter().zip(present).map(prepare).collect()
+    });
+    let failed = |error| Status::internal(format!("accounts could not be checked: {error}"));
+    prepared.await.map_err(failed)
+}
+
+/// The account with which a password is compared. If it cannot be read, the password counts as a new one.
+async fn present_account(service: &AdminService, user: &ImportedUser, compares: bool) -> Option<Listed> {
+    if !compares || !matches!(user.credentials, Some(imported_user::Credentials::Password(_))) {
+        return None;
+    }
+    let (broker, jid) = (service.broker(), service.account(&user.jid).ok()?);
+    let cursor = broker.user_cursor(&jid)?;
+    // Without this, the rest of a shard would be searched for an account that does not exist.
+    patiently(|| broker.user_tokens(jid.clone())).await.ok()?;
+    let filter = || UserFilter {
+        domain: jid.domain().to_owned(),
+        prefix: jid.to_string(),
+    };
+    let page = patiently(|| broker.user_list(filter(), Some(cursor.clone()), 1))
+        .await
+        .ok()?;
+    page.accounts.into_iter().find(|listed| listed.jid == jid)
+}
+
+/// The keys of an account, if it has this spelling and this password. Keys with a new salt would count as another password.
+fn same_keys(present: Option<Listed>, name: &str, password: &str) -> Option<Vec<ScramKeys>> {
+    let Listed { keys, .. } = present.filter(|present| present.identity.name == name)?;
+    keys.first()?
+        .verify(&credentials::password(password).ok()?)
+        .then_some(keys)
+}
+
+fn account(service: &AdminService, user: ImportedUser, present: Option<Listed>) -> Result<ImportedAccount, Status> {
     let jid = service.account(&user.jid)?;
     service.require_right_to_enter(&jid)?;
     let name = credentials::spelling(&user.jid, &jid).map_err(Status::invalid_argument)?;
     let keys = |credentials| service.keys_now(credentials).map(|keys| (keys, None));
     let (keys, old_hash) = match user.credentials {
-        Some(imported_user::Credentials::Password(password)) => keys(Some(Credentials::Password(password)))?,
+        Some(imported_user::Credentials::Password(password)) => match same_keys(present, &name, &password) {
+            Some(same) => (same, None),
+            None => keys(Some(Credentials::Password(password)))?,
+        },
         Some(imported_user::Credentials::Keys(set)) => keys(Some(Credentials::Keys(set)))?,
         Some(imported_user::Credentials::Hash(hash)) => (
             Vec::new(),

@@ -4,7 +4,6 @@
 //! line that cannot be used by its number, an account that the broker refuses by the number of its first line.
 
 use std::{
-    collections::HashSet,
     fs::File,
     io::{self, Read, Write as _},
     path::{Path, PathBuf},
@@ -18,9 +17,7 @@ use heronry_node_admin::{
     credentials,
 };
 use heronry_node_config::Config;
-use heronry_proto::admin::{
-    ExistingUsers, ImportedUser, StatusRequest, UserImportReply, UserImportRequest, UserListRequest,
-};
+use heronry_proto::admin::{ExistingUsers, ImportedUser, StatusRequest, UserImportReply, UserImportRequest};
 use heronry_xmpp::jid::BareJid;
 use indicatif::ProgressBar;
 use serde_json::json;
@@ -54,8 +51,7 @@ pub(super) struct ImportArgs {
     /// Only read the file and name the lines that cannot be used; no broker is needed
     #[arg(long)]
     check: bool,
-    /// As --check, and ask the broker how many of the accounts are new and how many exist. The import may still
-    /// refuse one that exists, for example in another letter case
+    /// Print what the import would do, and change nothing
     #[arg(long, conflicts_with = "check")]
     dry_run: bool,
     /// The code page of a file that is neither UTF-8 nor UTF-16, for example windows-1250
@@ -99,15 +95,18 @@ pub(super) fn run(args: &ImportArgs, form: Form, config: &Config) -> Result<(), 
     super::identity::warn(accounts.warning().as_slice());
     let bar = progress::bar(bytes);
     let accounts = NamedAccounts::new(accounts.within(args.domain.clone()), bar.clone(), form);
-    if args.check || args.dry_run {
-        let present = args.dry_run.then(|| present_accounts(config)).transpose()?;
-        return check(accounts, present, args.existing, config, &name).map_err(unusable)?;
+    if args.check {
+        return check(accounts, config, &name).map_err(unusable)?;
     }
 
     let began = Instant::now();
     let (send, requests) = mpsc::channel(WAITING_MAX);
-    let existing = args.existing;
-    let reader = std::thread::spawn(move || read(accounts, existing, &send));
+    let (existing, is_dry_run) = (args.existing, args.dry_run);
+    let reader = std::thread::spawn(move || {
+        let mut accounts = accounts;
+        let end = read(&mut accounts, existing, is_dry_run, &send);
+        (accounts.good, accounts.bad, end)
+    });
     let asked = client::ask_for_long(config, async |admin| {
         let mut replies = admin.user_import(ReceiverStream::new(requests)).await?.into_inner();
         let mut sums = Sums::default();
@@ -117,20 +116,34 @@ pub(super) fn run(args: &ImportArgs, form: Form, config: &Config) -> Result<(), 
         Ok(sums)
     });
     bar.finish_and_clear();
-    let read = reader
+    let (good, bad, end) = reader
         .join()
-        .unwrap_or_else(|_| (0, Err("it could not be read".to_owned())));
+        .unwrap_or_else(|_| (0, 0, Err("it could not be read".to_owned())));
     let mut sums = asked?;
-    sums.refused += read.0;
-    sums.report(began.elapsed(), form);
-    read.1.map_err(unusable)?;
+    let is_answered = good == 0 || sums.created + sums.replaced + sums.kept + sums.refused > 0;
+    sums.refused += bad;
+    if !is_dry_run {
+        sums.report(began.elapsed(), form);
+    } else if is_answered {
+        sums.forecast(good, form);
+    } else {
+        report_check(good, bad, &name, form);
+        super::note("only the file was checked: below feature level 30, a dry run cannot tell what it would change");
+    }
+    end.map_err(unusable)?;
     if sums.refused == 0 {
         return Ok(());
     }
-    let sentence = format!(
-        "{} refused; the others are there",
-        counted_as(sums.refused, "account or line was", "accounts or lines were")
-    );
+    let sentence = match is_dry_run {
+        true => format!(
+            "{} would be refused; an import would take the others",
+            counted_as(sums.refused, "account or line", "accounts or lines")
+        ),
+        false => format!(
+            "{} refused; the others are there",
+            counted_as(sums.refused, "account or line was", "accounts or lines were")
+        ),
+    };
     Err(Failure::refused(sentence))
 }
 
@@ -153,6 +166,8 @@ struct NamedAccounts {
     accounts: Accounts,
     bar: ProgressBar,
     form: Form,
+    /// Accounts that were read.
+    good: u64,
     /// Lines that could not be used.
     bad: u64,
     guess_said: bool,
@@ -164,6 +179,7 @@ impl NamedAccounts {
             accounts,
             bar,
             form,
+            good: 0,
             bad: 0,
             guess_said: false,
         }
@@ -184,7 +200,10 @@ impl NamedAccounts {
                 });
             }
             match next {
-                Some(Ok(account)) => return Ok(Some(account)),
+                Some(Ok(account)) => {
+                    self.good += 1;
+                    return Ok(Some(account));
+                }
                 Some(Err(line)) => self.refuse(&line),
                 None => return Ok(None),
             }
@@ -201,16 +220,25 @@ impl NamedAccounts {
     }
 }
 
-/// Sends what is in the file; says how many lines were no use, and why it could not be read to its end.
+/// Sends what is in the file; says why it could not be read to its end.
 fn read(
-    mut accounts: NamedAccounts,
+    accounts: &mut NamedAccounts,
     existing: ExistingArg,
+    is_dry_run: bool,
     send: &mpsc::Sender<UserImportRequest>,
-) -> (u64, Result<(), String>) {
+) -> Result<(), String> {
     let at_once = accounts.accounts.at_once();
-    let request = |users| UserImportRequest {
-        users,
-        existing: existing.wire().into(),
+    let request = |users| {
+        let (users, dry_run_users) = if is_dry_run {
+            (Vec::new(), users)
+        } else {
+            (users, Vec::new())
+        };
+        UserImportRequest {
+            users,
+            existing: existing.wire().into(),
+            dry_run_users,
+        }
     };
     let mut users = Vec::with_capacity(at_once);
     let end = loop {
@@ -224,45 +252,20 @@ fn read(
             let full = std::mem::replace(&mut users, Vec::with_capacity(at_once));
             // The broker has given up; it says why itself.
             if send.blocking_send(request(full)).is_err() {
-                return (accounts.bad, Ok(()));
+                return Ok(());
             }
         }
     };
     let _ = send.blocking_send(request(users));
-    (accounts.bad, end)
+    end
 }
 
-/// The addresses of the broker's accounts.
-fn present_accounts(config: &Config) -> Result<HashSet<String>, Failure> {
-    client::ask_for_long(config, async |admin| {
-        let mut pages = admin.user_list(UserListRequest::default()).await?.into_inner();
-        let mut all = HashSet::new();
-        while let Some(page) = pages.message().await? {
-            all.extend(page.users.into_iter().map(|user| user.jid));
-        }
-        Ok(all)
-    })
-}
-
-/// Reads the file and says how it is; with the `present` accounts, also how many of its own are new.
-fn check(
-    mut accounts: NamedAccounts,
-    mut present: Option<HashSet<String>>,
-    existing: ExistingArg,
-    config: &Config,
-    file: &str,
-) -> Result<Result<(), Failure>, String> {
-    // A dry run goes by the broker's domains alone.
-    let configured: &[String] = if present.is_some() { &[] } else { &config.domains };
-    let (mut good, mut new, mut domains) = (0_u64, 0_u64, Domains::Configured(configured));
+/// Reads the file and says how it is.
+fn check(mut accounts: NamedAccounts, config: &Config, file: &str) -> Result<Result<(), Failure>, String> {
+    let (mut good, mut domains) = (0_u64, Domains::Configured(&config.domains));
     while let Some(account) = accounts.next()? {
         match domains.serve(&account, config) {
-            Ok(()) => {
-                good += 1;
-                if let Some(present) = &mut present {
-                    new += u64::from(present.insert(credentials::address(&account.jid)?.to_string()));
-                }
-            }
+            Ok(()) => good += 1,
             Err(problem) => accounts.refuse(&BadLine {
                 line: account.number,
                 problem: format!("{}: {problem}", account.jid),
@@ -273,31 +276,23 @@ fn check(
         }
     }
     accounts.bar.finish_and_clear();
-    let bad = accounts.bad;
-    let mut object = json!({ "accounts": good, "refused": bad });
-    let lines = counted(bad, "line");
-    let mut text = format!("{file}: {}, {lines} that cannot be used", counted(good, "account"));
-    if present.is_some() {
-        (object["dry_run"], object["new"], object["existing"]) = (json!(true), json!(new), json!(good - new));
-        text += &format!(
-            "; {new} would be created, {} already",
-            counted_as(good - new, "exists", "exist")
-        );
-        text += match existing {
-            _ if good == new => "",
-            ExistingArg::Replace => " and would be replaced where the file differs; new credentials end sessions",
-            ExistingArg::Keep => " and would be kept",
-            ExistingArg::Refuse => " and would be refused where the file differs",
-        };
-    }
-    accounts.form.print(object, text);
-    Ok(match bad {
+    report_check(good, accounts.bad, file, accounts.form);
+    Ok(match accounts.bad {
         0 => Ok(()),
-        _ if present.is_some() => Err(Failure::refused(format!(
-            "{lines} cannot be used; an import would take the others"
+        bad => Err(Failure::refused(format!(
+            "{} cannot be used; nothing was sent",
+            counted(bad, "line")
         ))),
-        _ => Err(Failure::refused(format!("{lines} cannot be used; nothing was sent"))),
     })
+}
+
+fn report_check(good: u64, bad: u64, file: &str, form: Form) {
+    let text = format!(
+        "{file}: {}, {} that cannot be used",
+        counted(good, "account"),
+        counted(bad, "line")
+    );
+    form.print(json!({ "accounts": good, "refused": bad }), text);
 }
 
 /// The domains that accounts can be of.
@@ -361,6 +356,29 @@ impl Sums {
             let line = refusal.number;
             name(&BadLine { line, problem }, bar, form);
         }
+    }
+
+    /// Reports a dry run of so many accounts.
+    fn forecast(&self, accounts: u64, form: Form) {
+        let Self {
+            created,
+            replaced,
+            kept,
+            refused,
+        } = self;
+        let object = json!({
+            "created": created, "replaced": replaced, "kept": kept, "refused": refused,
+            "dry_run": true, "accounts": accounts, "new": created, "existing": accounts.saturating_sub(*created),
+        });
+        let warning = if *replaced > 0 {
+            "; new credentials end sessions"
+        } else {
+            ""
+        };
+        form.print(
+            object,
+            format_args!("{created} would be created, {replaced} replaced, {kept} kept, {refused} refused{warning}"),
+        );
     }
 
     fn report(&self, took: Duration, form: Form) {

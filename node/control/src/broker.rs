@@ -80,6 +80,16 @@ pub trait Broker: Send + Sync + 'static {
         existing: Existing,
     ) -> impl Future<Output = Result<Vec<Imported>, BrokerError>> + Send;
 
+    /// What [`Self::user_import`] would say. Nothing changes. [`BrokerError::Refused`] below its feature level, even
+    /// without accounts.
+    fn user_try_import(
+        &self,
+        _accounts: Arc<[ImportedAccount]>,
+        _existing: Existing,
+    ) -> impl Future<Output = Result<Vec<Imported>, BrokerError>> + Send {
+        async { Err(not_here()) }
+    }
+
     /// Removes an account with everything that is its own, and ends its sessions.
     fn user_delete(&self, account: BareJid) -> impl Future<Output = Result<(), BrokerError>> + Send;
 

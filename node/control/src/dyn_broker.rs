@@ -88,6 +88,7 @@ dyn_broker! {
         fn user_add(account: BareJid, keys: Vec<ScramKeys>) -> Result<(), BrokerError>;
         fn user_list(filter: UserFilter, after: Option<Cursor>, count: usize) -> Result<UserPage, BrokerError>;
         fn user_import(accounts: Arc<[ImportedAccount]>, existing: Existing) -> Result<Vec<Imported>, BrokerError>;
+        fn user_try_import(accounts: Arc<[ImportedAccount]>, existing: Existing) -> Result<Vec<Imported>, BrokerError>;
         fn user_delete(account: BareJid) -> Result<(), BrokerError>;
         fn user_passwd(account: BareJid, keys: Vec<ScramKeys>) -> Result<(), BrokerError>;
         fn user_disable(account: BareJid, disabled: bool) -> Result<(), BrokerError>;

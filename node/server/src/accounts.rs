@@ -559,7 +559,7 @@ fn needs_identities(request: &Administer) -> bool {
 fn timeout_of(request: &Administer) -> Duration {
     match request {
         Administer::Streams(request) => ANSWER_TIMEOUT + waiting_reads::wait_of(request),
-        Administer::Import { .. } | Administer::Restore(_) => IMPORT_TIMEOUT,
+        Administer::Import { .. } | Administer::TryImport { .. } | Administer::Restore(_) => IMPORT_TIMEOUT,
         Administer::SetKeys(_) | Administer::Identify(..) | Administer::Delete(_) | Administer::Disable(_) => {
             FLEET_TIMEOUT
         }

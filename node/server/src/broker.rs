@@ -157,20 +157,44 @@ impl LocalBroker {
         }
     }
 
+    /// The results of the requests that import the accounts of a lane, or try that.
+    async fn import_lane_by(
+        &self,
+        accounts: &[ImportedAccount],
+        request: impl Fn(Arc<[ImportedAccount]>) -> Administer + Copy + Send + Sync,
+    ) -> Result<Vec<Imported>, BrokerError> {
+        // After a split the accounts of a lane are in several shards.
+        let mut results = vec![None; accounts.len()];
+        while let Some(first) = results.iter().position(Option::is_none) {
+            let map = self.accounts.map();
+            let shard_of = |account: &ImportedAccount| map.shard_of(jid::slot(account.jid.as_str()));
+            let (shard, mut part) = (shard_of(&accounts[first]), Vec::new());
+            for (account, result) in accounts.iter().zip(&mut results) {
+                if result.is_none() && shard_of(account) == shard {
+                    part.push((account, result));
+                }
+            }
+            match self.import_into(ShardOfMap::new(shard, &map), part, request).await {
+                Ok(()) | Err(BrokerError::Split) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(results.into_iter().flatten().collect())
+    }
+
     /// Imports those of some accounts that one shard has, and notes the result of each.
     async fn import_into(
         &self,
         shard: ShardOfMap,
         accounts: Vec<(&ImportedAccount, &mut Option<Imported>)>,
-        existing: Existing,
+        request: impl Fn(Arc<[ImportedAccount]>) -> Administer + Send + Sync,
     ) -> Result<(), BrokerError> {
-        let request = Administer::Import {
-            accounts: accounts
+        let request = request(
+            accounts
                 .iter()
                 .map(|(account, _)| ImportedAccount::clone(account))
                 .collect(),
-            existing,
-        };
+        );
         match self.accounts.administer(shard, request).await? {
             Administered::Imported(results) if results.len() == accounts.len() => {
                 for ((_, noted), result) in accounts.into_iter().zip(results) {
@@ -372,23 +396,22 @@ impl Broker for LocalBroker {
         accounts: Arc<[ImportedAccount]>,
         existing: Existing,
     ) -> Result<Vec<Imported>, BrokerError> {
-        // After a split the accounts of a lane are in several shards.
-        let mut results = vec![None; accounts.len()];
-        while let Some(first) = results.iter().position(Option::is_none) {
-            let map = self.accounts.map();
-            let shard_of = |account: &ImportedAccount| map.shard_of(jid::slot(account.jid.as_str()));
-            let (shard, mut part) = (shard_of(&accounts[first]), Vec::new());
-            for (account, result) in accounts.iter().zip(&mut results) {
-                if result.is_none() && shard_of(account) == shard {
-                    part.push((account, result));
-                }
-            }
-            match self.import_into(ShardOfMap::new(shard, &map), part, existing).await {
-                Ok(()) | Err(BrokerError::Split) => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(results.into_iter().flatten().collect())
+        self.import_lane_by(&accounts, |accounts| Administer::Import { accounts, existing })
+            .await
+    }
+
+    async fn user_try_import(
+        &self,
+        accounts: Arc<[ImportedAccount]>,
+        existing: Existing,
+    ) -> Result<Vec<Imported>, BrokerError> {
+        let (level, first) = (
+            heronry_broker::levels::TRIED_IMPORTS,
+            heronry_broker::policy::FIRST_SHARD,
+        );
+        self.accounts.require_level(level, "a dry run of an import", first)?;
+        self.import_lane_by(&accounts, |accounts| Administer::TryImport { accounts, existing })
+            .await
     }
 
     async fn user_delete(&self, account: BareJid) -> Result<(), BrokerError> {

@@ -56,6 +56,7 @@ const ACTS: &[&str] = &[
     "list-accounts",
     "announce",
     "import-accounts",
+    "try-import",
     "export-accounts",
     "import-retained",
     "publish",
@@ -116,7 +117,7 @@ pub const METRICS: &[Metric] = &[Metric::counter(
 .with(&[(
     "act",
     "`report-spam`, `report-abuse` (XEP-0377); `refuse-label` (XEP-0258); `add-account`, `delete-account`, `erase-account`, `disable-account`, `enable-account`, `set-password`, \
-     `set-identity`, `revoke-tokens`, `end-sessions`, `drop-messages`, `log-filter`, `stop`, `read-roster`, `read-account`, `list-accounts`, `announce`, `import-accounts`, `export-accounts`, `ban-address`, `unban-address`, \
+     `set-identity`, `revoke-tokens`, `end-sessions`, `drop-messages`, `log-filter`, `stop`, `read-roster`, `read-account`, `list-accounts`, `announce`, `import-accounts`, `try-import`, `export-accounts`, `ban-address`, `unban-address`, \
      `apply-policy`, `dry-run-policy`, `add-schema`, `remove-schema`, `add-domain`, `change-domain`, `remove-domain`, `import-retained`, `publish`, `clear-topic`, `delete-topic`, `watch-topics`, `destroy-room`, `backup`, `restore`, `cluster`, \
      `add-thing`, `import-things`, `tag-thing`, `try-claim`, `claim-thing`, `read-thing`, `set-thing`, `desire-state`, `set-thing-rule`, `delete-thing-rule`, `clear-thing-rules`, `hide-thing`, `disown-thing`, `remove-thing`, \
      `add-rollout`, `pause-rollout`, `resume-rollout`, `cancel-rollout`, `remove-rollout`, `retry-rollout`, `close-rollout`, `send-command`, `cancel-command`, \

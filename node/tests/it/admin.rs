@@ -438,6 +438,7 @@ async fn import(port: &Port, existing: ExistingUsers, jids: &[&str]) -> UserImpo
         ..ImportedUser::default()
     });
     let requests = users.map(move |user| UserImportRequest {
+        dry_run_users: Vec::new(),
         users: vec![user],
         existing: existing.into(),
     });
@@ -524,6 +525,7 @@ async fn an_import_is_committed_many_accounts_at_a_time_and_nobody_is_forgotten(
     let requests: Vec<_> = users
         .chunks(100)
         .map(|users| UserImportRequest {
+            dry_run_users: Vec::new(),
             users: users.to_vec(),
             existing: 0,
         })

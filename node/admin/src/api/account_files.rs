@@ -208,7 +208,11 @@ impl FileReader {
                 let existing = self.existing.into();
                 // An import that has failed says why itself.
                 if requests
-                    .blocking_send(Ok(UserImportRequest { users, existing }))
+                    .blocking_send(Ok(UserImportRequest {
+                        users,
+                        existing,
+                        dry_run_users: Vec::new(),
+                    }))
                     .is_err()
                 {
                     return;

@@ -75,6 +75,7 @@ pub(super) async fn accounts(
         }
     });
     let request = |users: &[ImportedUser]| UserImportRequest {
+        dry_run_users: Vec::new(),
         users: users.to_vec(),
         existing: ExistingUsers::Keep.into(),
     };

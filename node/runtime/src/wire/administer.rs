@@ -420,17 +420,8 @@ fn administer_of(request: &Administer) -> administer::What {
             jid: account.as_str().to_owned(),
             client: client.map(|client| client.0.to_vec().into()),
         }),
-        Administer::Import { accounts, existing } => {
-            let existing = match existing {
-                Existing::Replace => proto::Existing::Replace,
-                Existing::Keep => proto::Existing::Keep,
-                Existing::Refuse => proto::Existing::Refuse,
-            };
-            administer::What::Import(proto::Import {
-                accounts: accounts.iter().map(imported_of).collect(),
-                existing: existing.into(),
-            })
-        }
+        Administer::Import { accounts, existing } => administer::What::Import(import_of(accounts, *existing)),
+        Administer::TryImport { accounts, existing } => administer::What::TryImport(import_of(accounts, *existing)),
         Administer::Send(message) => administer::What::Send(message.encode()),
         Administer::Pubsub(request) => administer::What::Pubsub(request.encode()),
         Administer::Retain(value) => administer::What::Retain(value.encode_to_vec().into()),
@@ -483,13 +474,12 @@ fn administer(what: Option<administer::What>) -> Read<Administer> {
             client: revoke.client.as_deref().map(client).transpose()?,
         },
         Some(administer::What::Import(import)) => Administer::Import {
+            existing: existing(import.existing)?,
             accounts: import.accounts.into_iter().map(imported).collect::<Read<_>>()?,
-            existing: match proto::Existing::try_from(import.existing) {
-                Ok(proto::Existing::Replace) => Existing::Replace,
-                Ok(proto::Existing::Keep) => Existing::Keep,
-                Ok(proto::Existing::Refuse) => Existing::Refuse,
-                Err(_) => return no("an import of a kind that is not known"),
-            },
+        },
+        Some(administer::What::TryImport(import)) => Administer::TryImport {
+            existing: existing(import.existing)?,
+            accounts: import.accounts.into_iter().map(imported).collect::<Read<_>>()?,
         },
         Some(administer::What::Send(message)) => Administer::Send(stanza(message)?),
         Some(administer::What::Pubsub(request)) => Administer::Pubsub(stanza(request)?),
@@ -583,6 +573,27 @@ fn account_of(account: &Account) -> proto::Account {
         jid: account.jid.as_str().to_owned(),
         keys: account.keys.iter().map(encode::keys_of).collect(),
         ..proto::Account::default()
+    }
+}
+
+fn import_of(accounts: &[ImportedAccount], existing: Existing) -> proto::Import {
+    let existing = match existing {
+        Existing::Replace => proto::Existing::Replace,
+        Existing::Keep => proto::Existing::Keep,
+        Existing::Refuse => proto::Existing::Refuse,
+    };
+    proto::Import {
+        accounts: accounts.iter().map(imported_of).collect(),
+        existing: existing.into(),
+    }
+}
+
+fn existing(number: i32) -> Read<Existing> {
+    match proto::Existing::try_from(number) {
+        Ok(proto::Existing::Replace) => Ok(Existing::Replace),
+        Ok(proto::Existing::Keep) => Ok(Existing::Keep),
+        Ok(proto::Existing::Refuse) => Ok(Existing::Refuse),
+        Err(_) => no("an import of a kind that is not known"),
     }
 }
 

@@ -912,11 +912,15 @@ mod administer {
                     }),
                     0..4
                 ),
-                existing
+                existing,
+                any::<bool>()
             )
-                .prop_map(|(accounts, existing)| Administer::Import {
-                    accounts: accounts.into(),
-                    existing,
+                .prop_map(|(accounts, existing, is_dry_run)| {
+                    let accounts = accounts.into();
+                    match is_dry_run {
+                        true => Administer::TryImport { accounts, existing },
+                        false => Administer::Import { accounts, existing },
+                    }
                 }),
             restore().prop_map(Administer::Restore),
             (bare(), any::<u64>().prop_map(Timestamp))

@@ -242,8 +242,7 @@ fn a_dry_run_counts_the_accounts_that_an_import_creates() {
     );
     assert_eq!(
         run(&place, "user import all.csv --dry-run").ok().stdout,
-        "all.csv: 3 accounts, 0 lines that cannot be used; 2 would be created, 1 exists already and would be replaced \
-         where the file differs; new credentials end sessions\n"
+        "2 would be created, 1 replaced, 0 kept, 0 refused; new credentials end sessions\n"
     );
     assert_eq!(
         json_of(&place, "user import all.csv"),
@@ -254,6 +253,33 @@ fn a_dry_run_counts_the_accounts_that_an_import_creates() {
         json_of(&place, "user import names.csv --domain localhost")["created"],
         1
     );
+}
+
+#[test]
+fn an_import_of_accounts_does_what_its_dry_run_says_and_keeps_an_unchanged_password() {
+    let place = Place::new();
+    let _broker = place.start();
+    run(&place, "user add ann --password a").ok();
+    for (file, existing, expected) in [
+        ("jid,password\nann,a\nbob,b\n", "refuse", [1, 0, 1, 0]),
+        ("jid,password\nann,a\nbob,other\n", "refuse", [0, 0, 1, 1]),
+        ("jid,password\nann,a\nbob,other\n", "keep", [0, 0, 2, 0]),
+        ("jid,password\nann,a\nbob,other\n", "replace", [0, 1, 1, 0]),
+        ("jid,password\nAnn,a\nnonsense\n", "replace", [0, 0, 0, 2]),
+        ("jid,password,roles\nann,a,pump\n", "refuse", [0, 0, 0, 1]),
+        ("jid,roles\nann,pump\nbob,\n", "replace", [0, 1, 1, 0]),
+        ("jid,password,disabled\nann,a,yes\n", "replace", [0, 1, 0, 0]),
+    ] {
+        write(&place, "all.csv", file);
+        for dry_run in [" --dry-run", ""] {
+            let line = format!("user import all.csv --domain localhost --json --existing {existing}{dry_run}");
+            let ended = run(&place, &line);
+            let sums: Value = serde_json::from_str(ended.stdout.lines().last().unwrap()).unwrap();
+            let figures = ["created", "replaced", "kept", "refused"].map(|it| &sums[it]);
+            assert_eq!(json!(figures), json!(expected), "{file}{line}");
+            assert_eq!(ended.code, Some(if expected[3] == 0 { 0 } else { 12 }), "{ended:?}");
+        }
+    }
 }
 
 #[test]

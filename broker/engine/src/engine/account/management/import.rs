@@ -61,6 +61,17 @@ impl ImportedAccount {
         }
     }
 
+    /// Whether it has anything that the row lacks.
+    fn changes(&self, row: &AccountRow) -> bool {
+        let identity = row.identity.clone().unwrap_or_default();
+        (self.has_password() && !self.is_in(row))
+            || (self.is_disabled && !row.disabled)
+            || identity
+                .clone()
+                .changed(&self.change)
+                .is_ok_and(|changed| changed != identity)
+    }
+
     /// The row with this password, from now on.
     fn password_for(&self, row: AccountRow, version: u64) -> AccountRow {
         let mut row = row.with_keys(version, &self.keys);
@@ -130,6 +141,45 @@ impl<H: Hooks> Router<'_, H> {
             }
         }
         self.answer_operator(transaction, ticket, result, is_spread, io);
+    }
+
+    /// Answers as [`Self::import`] would, and writes nothing.
+    pub(super) fn try_import(
+        &mut self,
+        ticket: u64,
+        accounts: &[ImportedAccount],
+        existing: Existing,
+        io: &mut Io<'_>,
+    ) {
+        let mut seen = HashSet::with_capacity(accounts.len());
+        let imported = accounts.iter().map(|account| match seen.insert(&account.jid) {
+            true => self.try_one(account, existing, io),
+            false => Ok(Imported::Exists),
+        });
+        let imported: Result<_, RowsError> = imported.collect();
+        let result = imported.map_or(Administered::Unavailable, Administered::Imported);
+        self.answer_operator(Transaction::of_shard(), ticket, result, false, io);
+    }
+
+    /// Only a replacement causes more than its transaction. It passes the same checks as an account that is kept.
+    fn try_one(
+        &mut self,
+        account: &ImportedAccount,
+        existing: Existing,
+        io: &mut Io<'_>,
+    ) -> Result<Imported, RowsError> {
+        let harmless = if existing == Existing::Replace {
+            Existing::Keep
+        } else {
+            existing
+        };
+        let result = self.import_one((&mut Transaction::of_shard(), &mut Vec::new()), account, harmless, io)?;
+        let is_replaced = (existing, result) == (Existing::Replace, Imported::Kept)
+            && self
+                .engine
+                .account(&account.jid, io)?
+                .is_some_and(|row| account.changes(&row));
+        Ok(if is_replaced { Imported::Replaced } else { result })
     }
 
     fn import_one(

@@ -128,6 +128,13 @@ pub enum Administer {
         /// What happens to those that exist.
         existing: Existing,
     },
+    /// Gives the results that [`Self::Import`] would have, and changes nothing. Not below feature level 30.
+    TryImport {
+        /// All of this shard.
+        accounts: Arc<[ImportedAccount]>,
+        /// What would happen to those that exist.
+        existing: Existing,
+    },
     /// A step of the restore of a backup.
     Restore(Restore),
     /// A question about a session, an account, a topic or the backlog.
@@ -249,6 +256,7 @@ impl Administer {
             Self::Federation => None,
             Self::Sessions { account, .. } => account.as_ref(),
             Self::Import { .. }
+            | Self::TryImport { .. }
             | Self::Split(_)
             | Self::Keys(_)
             | Self::Access(_)
@@ -281,7 +289,9 @@ impl<H: Hooks> Router<'_, H> {
             return io.out.push(Output::Administered { ticket, result });
         }
         let is_early = match &request {
-            Administer::Import { accounts, .. } if self.engine.restores_domain() => {
+            Administer::Import { accounts, .. } | Administer::TryImport { accounts, .. }
+                if self.engine.restores_domain() =>
+            {
                 accounts.iter().any(|it| self.engine.restores(it.jid.domain()))
             }
             _ => self.engine.restoring && !is_part_of_restore,
@@ -342,6 +352,7 @@ impl<H: Hooks> Router<'_, H> {
             }
             Administer::Identify(account, change) => self.change_identity(ticket, &account, &change, io),
             Administer::Import { accounts, existing } => self.import(ticket, &accounts, existing, io),
+            Administer::TryImport { accounts, existing } => self.try_import(ticket, &accounts, existing, io),
             request => {
                 let mut transaction = request.account().map_or_else(Transaction::of_shard, Transaction::of);
                 let ended = request.ends_clients();
@@ -450,6 +461,7 @@ impl<H: Hooks> Router<'_, H> {
             (
                 Ok(_),
                 Administer::Import { .. }
+                | Administer::TryImport { .. }
                 | Administer::Identify(..)
                 | Administer::Split(_)
                 | Administer::Keys(_)
