@@ -77,6 +77,9 @@ pub enum Browse {
     /// A step of an erasure.
     #[prost(message, tag = "122")]
     Erase(crate::erasure::Erasing),
+    /// The shard's unclaimed things with some labels: [`Browsed::labelled`]. Not below feature level 30.
+    #[prost(message, tag = "123")]
+    Labels(Labels),
 }
 
 /// The messages of one [`Bridged`] that a shard looks at.
@@ -99,7 +102,7 @@ pub struct Browsing {
     /// `None` if the request is of a newer version.
     #[prost(
         oneof = "Browse",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 120, 121, 122, 109, 105, 400, 11, 12, 13, 14, 310"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 120, 121, 122, 123, 109, 105, 400, 11, 12, 13, 14, 310"
     )]
     pub what: Option<Browse>,
 }
@@ -281,6 +284,28 @@ pub struct Registered {
     pub is_relabelled: bool,
 }
 
+/// The labels of one [`Labels`] that a shard looks at.
+pub const LABELS_MAX: usize = 1024;
+
+/// Labels of things, each as the term by which a claim finds it.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Labels {
+    /// In ascending order.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub terms: Vec<Bytes>,
+}
+
+/// An unclaimed thing that has one of some [`Labels`].
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Labelled {
+    /// The label.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub term: Bytes,
+    /// The thing.
+    #[prost(message, required, tag = "2")]
+    pub name: ThingName,
+}
+
 /// The end of a room.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Destruction {
@@ -343,6 +368,9 @@ pub struct Browsed {
     /// For the first things of an import.
     #[prost(message, repeated, tag = "121")]
     pub registered: Vec<Registered>,
+    /// The things that have one of the labels.
+    #[prost(message, repeated, tag = "123")]
+    pub labelled: Vec<Labelled>,
 }
 
 /// A name in the tree of topics, as far as one shard knows it.

@@ -296,3 +296,5 @@ pub const RESUMED_LINKS: u32 = 30;
 pub const LATE_DISCONNECTS: u32 = 30;
 /// Dry runs of imports of accounts.
 pub const TRIED_IMPORTS: u32 = 30;
+/// The question which unclaimed things have some labels.
+pub const UNIQUE_LABELS: u32 = 30;

@@ -5,7 +5,7 @@ use prost::Message as _;
 use super::Result;
 use super::bridge::twin;
 use super::evaluation::Evaluation;
-use super::registry::RecordRow;
+use super::registry::{RecordRow, labels};
 use super::row::home_of;
 use heronry_broker_engine::browse::{Browse, Browsed, Search, Thing, ThingName, TwinField};
 use heronry_broker_engine::engine::{Engine, Io, Transaction};
@@ -28,6 +28,13 @@ pub(super) fn browse(
         Browse::Thing(name) => {
             let found = with_twin(engine, clients, name, io).map(|thing| Browsed {
                 things: vec![thing],
+                ..Browsed::default()
+            });
+            engine.answer_browse(Transaction::of_shard(), ticket, found, io);
+        }
+        Browse::Labels(labels) => {
+            let found = labels::holders(engine, labels, io).map(|labelled| Browsed {
+                labelled,
                 ..Browsed::default()
             });
             engine.answer_browse(Transaction::of_shard(), ticket, found, io);

@@ -90,6 +90,10 @@ impl IndexTerm {
         self.clone()..self.end()
     }
 
+    pub(super) fn into_bytes(self) -> bytes::Bytes {
+        self.0.into()
+    }
+
     /// What the keys of its entries begin with.
     pub(super) fn prefix(&self, own: OwnSlot) -> Key {
         shard_key(Table::ThingIndex, own, &self.0)

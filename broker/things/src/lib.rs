@@ -34,7 +34,7 @@ pub use heronry_broker_engine::engine::Activity;
 pub(crate) use info::SPECS;
 pub(crate) use listing::Listing;
 pub use profiles::Profile;
-pub use registry::thing_in;
+pub use registry::{labels::label_term, thing_in};
 pub use rollouts::requests::check_rollout;
 pub use row::is_row;
 

@@ -74,6 +74,9 @@ impl Inspect {
             Self::Browse(Browsing {
                 what: Some(Browse::ShareRoles(_) | Browse::Register(_) | Browse::Erase(_)),
             }) => levels::STANDING,
+            Self::Browse(Browsing {
+                what: Some(Browse::Labels(_)),
+            }) => levels::UNIQUE_LABELS,
             Self::Browse(_) => levels::BROWSING,
             _ => levels::INSPECTION,
         }

@@ -2,6 +2,7 @@
 
 pub(super) mod distributed;
 pub(super) mod import;
+pub(super) mod labels;
 pub(super) mod location;
 mod record;
 pub(super) mod search;
@@ -13,7 +14,7 @@ pub(super) use record::{RecordRow, owner_term};
 use super::bridge::twin::TwinRow;
 use super::calls::{CallRow, Purpose};
 use super::evaluation::{Evaluation, Reply};
-use super::index::{By, IndexTerm};
+use super::index::IndexTerm;
 use super::provisioning::rules;
 use super::rollouts::jobs;
 use super::route::Request;
@@ -83,11 +84,7 @@ pub(super) fn claim_terms(request: &Request) -> Result<Vec<IndexTerm>> {
         TagValue::Text(text) => (as_printed(name), TagValue::Text(as_printed(text))),
         TagValue::Number(_) => (as_printed(name), value.clone()),
     });
-    let term = |tags: &Tags| {
-        IndexTerm::new(By::Claim)
-            .text(request.domain())
-            .bytes(&record::digest(tags))
-    };
+    let term = |tags: &Tags| labels::term(request.domain(), tags);
     let mut terms = vec![term(&tags), term(&printed.collect())];
     terms.dedup();
     Ok(terms)

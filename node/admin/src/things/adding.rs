@@ -4,6 +4,7 @@ use heronry_broker::{
     browse,
     identity::IdentityChange,
     shard::{Existing, Imported, ImportedAccount},
+    things::label_term,
 };
 use heronry_mqtt::topic::is_name;
 use heronry_node_control::patiently;
@@ -21,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tonic::{Code, Status};
 
-use super::{TagMap, checked_tags};
+use super::{TagMap, checked_tags, labels::WantedLabels};
 use crate::{
     credentials,
     errands::{refused, service_of},
@@ -118,7 +119,8 @@ impl AdminService {
                 )));
             }
         }
-        if tags.get(Tags::KEY).is_none() && (thing.tags.is_empty() || thing.owner.is_some()) {
+        let gets_key = tags.get(Tags::KEY).is_none() && (thing.tags.is_empty() || thing.owner.is_some());
+        if gets_key {
             let key = format!("{:016x}{:016x}", random()?, random()?);
             tags.insert(Tags::KEY, key.as_str()).map_err(refused)?;
         }
@@ -131,6 +133,12 @@ impl AdminService {
             Some(owner) => Some(self.existing_account(owner).await?),
             None => None,
         };
+        if !gets_key {
+            let wanted = WantedLabels::from([(label_term(account.domain(), tags), (0, account.clone()))]);
+            if let Some((_, sentence)) = self.taken_labels(&wanted).await?.pop_first() {
+                return Err(Status::already_exists(sentence));
+            }
+        }
         self.audit("add-thing", account.as_str());
         // New tags would void a label that may be printed.
         if thing.tags.is_empty()

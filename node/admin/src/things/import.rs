@@ -1,7 +1,7 @@
 //! Import of a batch of things from a [file](crate::account_file::things).
 //!
 //! The file is read twice. The first reading checks every line, so that a file with a mistake changes nothing; the second
-//! registers. Neither keeps the things in memory.
+//! registers. Neither keeps more of the things in memory than their addresses and labels.
 
 use std::{
     collections::HashMap,
@@ -11,12 +11,13 @@ use std::{
 
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
+use heronry_broker::things::label_term;
 use heronry_xmpp::{jid::BareJid, xep::iot::Tags};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tonic::{Code, Status};
 
-use super::adding::Registration;
+use super::{adding::Registration, labels::WantedLabels};
 use crate::{
     account_file::{self, Blanks, Reading, things::Things},
     service::{AdminService, Replies},
@@ -96,6 +97,9 @@ pub struct RefusedThing {
 /// The number of a line, and its thing or what is wrong with it.
 type Line = (u64, Result<Registration, Status>);
 
+/// The lines of each owner.
+type Owners = HashMap<BareJid, Vec<u64>>;
+
 /// Tells a file that is too large, so that a command need not send it.
 ///
 /// # Errors
@@ -125,18 +129,18 @@ impl AdminService {
         let (admin, things) = (self.clone(), open()?);
         let merges = how.merge;
         let checked = tokio::task::spawn_blocking(move || admin.check_things(things, merges)).await;
-        let (mut progress, owners) =
+        let (mut progress, owners, labels) =
             checked.map_err(|error| Status::internal(format!("the file was not checked: {error}")))??;
         let absent = self.absent_accounts(owners.keys().collect()).await?;
-        let mut lines = Vec::from_iter(
-            absent
-                .into_iter()
-                .flat_map(|owner| owners[owner].iter().map(move |line| (*line, owner))),
-        );
-        lines.sort_unstable();
-        for (line, owner) in lines {
+        let mut refusals = self.taken_labels(&labels).await?;
+        drop(labels);
+        for owner in absent {
+            let sentence = format!("there is no account {owner}: add the owners first");
+            refusals.extend(owners[owner].iter().map(|line| (*line, sentence.clone())));
+        }
+        for (line, reason) in refusals {
             progress.things -= 1;
-            progress.refuse(line, format!("there is no account {owner}: add the owners first"));
+            progress.refuse(line, reason);
         }
         if how.check && progress.refused == 0 && progress.things > 0 {
             progress = match self.forecast_import(open()?, &how, progress.clone()).await {
@@ -179,14 +183,14 @@ impl AdminService {
         Ok(progress)
     }
 
-    /// Also returns the lines of each owner.
+    /// Also returns what only the cluster can check.
     fn check_things(
         &self,
         mut things: Things,
         merges: bool,
-    ) -> Result<(ThingImportProgress, HashMap<BareJid, Vec<u64>>), Status> {
-        let (mut progress, mut owners) = (ThingImportProgress::default(), HashMap::<_, Vec<_>>::new());
-        let (hasher, mut accounts, mut labels) = (RandomState::new(), HashMap::new(), HashMap::new());
+    ) -> Result<(ThingImportProgress, Owners, WantedLabels), Status> {
+        let (mut progress, mut owners) = (ThingImportProgress::default(), Owners::new());
+        let (hasher, mut accounts, mut labels) = (RandomState::new(), HashMap::new(), WantedLabels::new());
         while let Some((line, thing)) = self.next_thing(&mut things, merges)? {
             let checked = thing.map_err(|error| error.message().to_owned()).and_then(|thing| {
                 let account = &thing.account;
@@ -197,8 +201,8 @@ impl AdminService {
                 if merges || (thing.owner.is_some() && thing.tags.get(Tags::KEY).is_none()) {
                     return Ok(thing.owner);
                 }
-                let label = hasher.hash_one((account.domain(), thing.tags.to_uri(None)));
-                match *labels.entry(label).or_insert(line) {
+                let label = label_term(account.domain(), &thing.tags);
+                match labels.entry(label).or_insert_with(|| (line, account.clone())).0 {
                     first if first == line => Ok(thing.owner),
                     first => Err(format!(
                         "line {first} has the same tags, so one label would claim either; --merge only changes tags"
@@ -216,7 +220,7 @@ impl AdminService {
             }
         }
         (progress.tags, progress.guessed_encoding_at) = (things.tag_names(), things.guessed());
-        Ok((progress, owners))
+        Ok((progress, owners, labels))
     }
 
     fn next_thing(&self, things: &mut Things, merges: bool) -> Result<Option<Line>, Status> {

@@ -5,6 +5,7 @@
 mod adding;
 mod batches;
 mod import;
+mod labels;
 mod owning;
 mod registry;
 mod rollout_jobs;

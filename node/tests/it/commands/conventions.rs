@@ -321,6 +321,42 @@ fn an_import_of_things_does_what_its_dry_run_says_and_never_drops_a_key() {
 }
 
 #[test]
+fn no_second_thing_gets_the_label_of_an_unclaimed_one() {
+    let place = Place::new();
+    let _broker = place.start();
+    let file = |name: &str| {
+        let lines = String::from_iter((0..40).map(|number| format!("{name}{number},{number},key\n")));
+        write(&place, "things.csv", &format!("jid,SN,KEY\n{lines}"));
+    };
+    file("old");
+    for _ in 0..2 {
+        run(&place, "thing import things.csv").ok();
+    }
+    file("new");
+    for dry_run in [" --dry-run", ""] {
+        let ended = run(&place, &format!("thing import things.csv{dry_run}"));
+        assert_eq!(
+            (ended.code, ended.stdout.matches("has the same tags").count()),
+            (Some(12), 40),
+            "{ended:?}"
+        );
+        assert!(
+            ended.stdout.starts_with("line 2: the unclaimed thing old0@localhost"),
+            "{ended:?}"
+        );
+    }
+    let added = run(&place, "thing add new7 SN=7 KEY=key");
+    assert!(
+        added.code != Some(0) && added.stderr.contains("old7@localhost"),
+        "{added:?}"
+    );
+    assert!(!run(&place, "user list").ok().stdout.contains("new"));
+    run(&place, "thing add old7 SN=7 KEY=key").ok();
+    run(&place, "thing add old7 SN=7 KEY=other").ok();
+    run(&place, "thing add new7 SN=7 KEY=key").ok();
+}
+
+#[test]
 fn a_publish_has_its_qos_and_its_bytes_and_stays_in_its_domain() {
     let place = Place::new();
     let _broker = place.start();
