@@ -266,7 +266,7 @@ test-operations-tools:
 	@tools/chart/setup.sh >/dev/null
 	@tools/debian-base.sh bookworm >/dev/null
 
-# Small runs of bench, million, scale-out and pipeline. They mostly wait, so two run at a time.
+# Small runs of bench, million, outages, scale-out and pipeline. They mostly wait, so two run at a time.
 test-measuring:
 	@command -v mosquitto >/dev/null || tools/install-servers.sh mosquitto
 	@tools/link-binaries.sh debug heronry heronry-loadtest
