@@ -35,12 +35,6 @@ fn hand_over(shard: usize, keep: bool) -> Fault {
     }
 }
 
-fn stride() -> usize {
-    #[expect(clippy::disallowed_methods, reason = "thins the runs")]
-    let stride = std::env::var("HERON_STRIDE");
-    stride.map_or(1, |it| it.parse().unwrap())
-}
-
 /// Fails at every step of a scene whose two devices are each led on the machine of their edge. `fail` gets one of those machines,
 /// and what varies the failure.
 fn at_every_step(scene: Scene, topology: Topology, seed: u64, fail: impl Fn(&mut World, usize, &mut Seed)) {
@@ -60,10 +54,7 @@ fn at_every_step(scene: Scene, topology: Topology, seed: u64, fail: impl Fn(&mut
     };
     let (mut whole, mut draw) = (placed(), Seed::new(seed));
     while whole.run(1) {}
-    for (step, machine) in (0..whole.steps())
-        .flat_map(|step| [(step, 0), (step, 1)])
-        .step_by(stride())
-    {
+    for (step, machine) in (0..whole.steps()).flat_map(|step| [(step, 0), (step, 1)]) {
         let mut world = placed();
         world.run(step);
         let leniency = until_enabled(&world);
@@ -255,7 +246,7 @@ fn uncopied(world: &World) -> usize {
 
 #[test]
 fn notifications_and_the_messages_of_rooms_come_once_when_a_machine_dies() {
-    for seed in (0..120).step_by(stride()) {
+    for seed in 0..120 {
         let mut draw = Seed::new(seed);
         let (mut world, ..) = exposed_crowd(SHARING[draw.below(2)], seed);
         if seed % 3 == 0 {
@@ -276,7 +267,7 @@ fn notifications_and_the_messages_of_rooms_come_once_when_a_machine_dies() {
 
 #[test]
 fn idle_sessions_outlive_the_machine_that_has_just_taken_their_shard_over() {
-    for steps in (0..60).step_by(stride()) {
+    for steps in 0..60 {
         let mut world = crowd(Topology::Together, steps as u64);
         world.configure(|config| config.recovery_slice = 1);
         let shard = world.shard_of(&device(2).bare());
