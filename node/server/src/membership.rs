@@ -79,6 +79,7 @@ pub(super) async fn start<N: Net>(
         peering: peering.clone(),
         accounts: Arc::clone(accounts),
         member: OnceLock::new(),
+        queue_bytes_max: options.transport.queue_bytes_max,
     });
     let started = links.spawn(Member::start(machine.net, machine.store, drawn, options, handler));
     let started = started
@@ -207,6 +208,7 @@ struct PeerHandler {
     peering: Peering,
     accounts: Arc<Accounts>,
     member: OnceLock<WeakMember>,
+    queue_bytes_max: usize,
 }
 
 impl Neighbours for PeerHandler {
@@ -215,6 +217,7 @@ impl Neighbours for PeerHandler {
         self.peering.go_over(Arc::new(MemberLinks(
             member.clone(),
             Arc::clone(&self.accounts.backups.marks),
+            self.queue_bytes_max,
         )));
         let _ = self.member.set(member);
     }
@@ -264,8 +267,8 @@ impl Neighbours for PeerHandler {
     }
 }
 
-/// The links to other nodes.
-struct MemberLinks(WeakMember, Arc<heronry_node_backup::Marks>);
+/// The links to other nodes, with the marks of backups and the bound of each link's queue.
+struct MemberLinks(WeakMember, Arc<heronry_node_backup::Marks>, usize);
 
 impl MemberLinks {
     fn member_is(&self, node: NodeId, holds: impl Fn(&heronry_cluster::map::Member) -> bool) -> bool {
@@ -283,6 +286,10 @@ impl Links for MemberLinks {
     fn send(&self, to: NodeId, frame: Bytes) -> bool {
         let member = self.0.upgrade();
         member.is_some_and(|member| member.send(heronry_cluster::NodeId(to.0), frame))
+    }
+
+    fn queue_bytes_max(&self) -> usize {
+        self.2
     }
 
     fn break_link(&self, to: NodeId) {

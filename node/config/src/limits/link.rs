@@ -17,8 +17,8 @@ pub struct Link {
     /// `entry_bytes_max`: 7 MiB more, unless it is set.
     #[serde(with = "units::Bytes")]
     pub call_bytes_max: usize,
-    /// What may wait for one cluster node on the connection for stanzas. Full: that connection ends and what waits is lost, to be
-    /// sent again by who still needs it.
+    /// What may wait for one cluster node on the connection for stanzas. Messages are also kept until that node confirms
+    /// them, up to this size or 64 MiB, whichever is more. Beyond it the connection ends, and the shards at both ends start over.
     /// Follows `limits.payload_bytes_max`: 256 payloads, at most 1 GiB.
     #[serde(with = "units::Bytes")]
     pub queue_bytes_max: usize,

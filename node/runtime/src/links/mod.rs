@@ -32,6 +32,11 @@ pub trait Links: Send + Sync {
     /// lost, and nothing is sent until the link is up again.
     fn send(&self, to: NodeId, frame: Bytes) -> bool;
 
+    /// How many bytes may wait before a link breaks.
+    fn queue_bytes_max(&self) -> usize {
+        16 << 20
+    }
+
     /// Breaks the link: what came over it makes no sense.
     fn break_link(&self, to: NodeId);
 

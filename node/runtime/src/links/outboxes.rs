@@ -124,12 +124,16 @@ impl Outboxes {
     /// Makes the outbox of a process, in place of that of its node's former one.
     pub(super) fn make(&self, peer: EdgeId) -> Option<Arc<Outbox>> {
         let links = Arc::clone(self.links.get()?);
+        let pending = Pending {
+            sequence: Sequence::new(links.queue_bytes_max()),
+            ..Pending::default()
+        };
         let outbox = Arc::new(Outbox {
             peer,
             has_edge: links.has_edge(peer.node),
             links,
             resumes: Arc::clone(&self.resumes),
-            pending: Mutex::default(),
+            pending: Mutex::new(pending),
         });
         let mut peers = self.peers.write().unwrap_or_else(PoisonError::into_inner);
         if let Some(former) = peers.insert(peer.node, Arc::clone(&outbox)) {

@@ -11,11 +11,8 @@ use tokio::time::Instant;
 
 use super::metrics;
 
-/// Bytes of the frames that are kept for one process. Full: the oldest is forgotten.
+/// Bytes of the frames that are kept for one process, unless the link's queue is larger. Full: the oldest is forgotten.
 const KEPT_BYTES_MAX: usize = 64 << 20;
-
-/// Bytes that are sent and not confirmed. Further frames wait, so that a slow receiver does not overflow the link's queue.
-const WINDOW_BYTES: usize = 8 << 20;
 
 /// A receiver confirms its frames after so many bytes.
 const CONFIRM_BYTES: usize = 128 << 10;
@@ -32,6 +29,8 @@ const ATTEMPTS_MAX: u8 = 3;
 /// One end of a sequence.
 #[derive(Debug, Default)]
 pub(super) struct Sequence {
+    /// The bound of the link's queue. Half of it may be sent and not confirmed, so that a slow receiver does not overflow it.
+    queue_bytes_max: usize,
     /// The number of the last frame that cannot be sent again.
     forgotten: u64,
     /// The frames after that which this connection has been given, and those that wait.
@@ -83,6 +82,13 @@ fn weight(frame: &Bytes) -> usize {
 }
 
 impl Sequence {
+    pub(super) fn new(queue_bytes_max: usize) -> Self {
+        Self {
+            queue_bytes_max,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn is_connected(&self) -> bool {
         self.phase != Phase::Interrupted
     }
@@ -106,7 +112,7 @@ impl Sequence {
         self.waiting_bytes += weight(&frame);
         self.waiting.push_back(frame);
         let mut is_whole = true;
-        while self.sent_bytes + self.waiting_bytes > KEPT_BYTES_MAX {
+        while self.sent_bytes + self.waiting_bytes > KEPT_BYTES_MAX.max(self.queue_bytes_max) {
             is_whole &= self.phase != Phase::Open || !self.sent.is_empty();
             self.forget_through(self.forgotten + 1);
         }
@@ -118,7 +124,7 @@ impl Sequence {
 
     /// The next frame for the connection, if it may be sent now. It is forgotten at once unless it is to be `kept`.
     pub(super) fn next_to_send(&mut self, is_kept: bool) -> Option<Bytes> {
-        if self.phase != Phase::Open || self.sent_bytes >= WINDOW_BYTES {
+        if self.phase != Phase::Open || self.sent_bytes >= CONFIRM_BYTES.max(self.queue_bytes_max / 2) {
             return None;
         }
         let frame = self.waiting.pop_front()?;
@@ -230,7 +236,7 @@ mod tests {
 
     impl Pair {
         fn new() -> Self {
-            let (ends, arrived) = Default::default();
+            let (ends, arrived) = ([16 << 20; 2].map(Sequence::new), Vec::new());
             let mut pair = Self { ends, arrived };
             assert_eq!(pair.connect(), [Some(Verdict::Whole); 2]);
             pair
@@ -266,7 +272,7 @@ mod tests {
     fn a_slow_receiver_is_sent_a_window_and_gets_everything_over_the_next_connection() {
         let mut pair = Pair::new();
         assert!((0..40).all(|_| pair.push(1 << 20)));
-        assert_eq!(pair.lose(), WINDOW_BYTES >> 20);
+        assert_eq!(pair.lose(), 8);
         assert_eq!(pair.connect(), [Some(Verdict::Whole); 2]);
         pair.carry();
         assert_eq!(pair.arrived, Vec::from_iter(1..=40));
@@ -278,6 +284,13 @@ mod tests {
         let mut pair = Pair::new();
         assert!(!(0..=KEPT_BYTES_MAX >> 20).all(|_| pair.push(1 << 20)));
         assert_eq!(pair.connect(), [Some(Verdict::Gap); 2]);
+    }
+
+    #[test]
+    fn as_much_is_kept_as_a_large_queue_would_hold() {
+        let mut pair = Pair::new();
+        pair.ends[0].queue_bytes_max = 2 * KEPT_BYTES_MAX;
+        assert!((0..=KEPT_BYTES_MAX >> 20).all(|_| pair.push(1 << 20)));
     }
 
     #[test]
