@@ -25,8 +25,8 @@ const LINK_PERIOD: Duration = Duration::from_secs(5);
 const LINK_MAX: Duration = Duration::from_millis(250);
 
 /// A turn is shared among at least so many connections. Otherwise the turns of the first few that wait would fill the
-/// buckets of all the others, and those would never wait. A short queue costs little time.
-const SHARERS_MIN: usize = 256;
+/// buckets of all the others, and those would never wait.
+const SHARERS_MIN: usize = 64;
 
 /// The bits of [`Gate::served`] after the point.
 const FRACTION: u32 = 16;
