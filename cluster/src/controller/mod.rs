@@ -190,6 +190,18 @@ impl Controller {
         let has_heard_all = now >= self.began + view.map.settings().settle_after;
         if let Some(first) = self.first_placement(view, &problem, now) {
             commands.extend(self.targets(view, &first));
+            problem.nodes = first.nodes;
+            // This controller stays, because the next would not know that the first placement is open.
+            let successor = view
+                .map
+                .shards
+                .get(&METADATA)
+                .and_then(crate::map::Placement::preferred_leader);
+            if let (Some(node), Some(metadata)) = (successor, problem.shards.get_mut(&METADATA))
+                && metadata.voters.contains(&node)
+            {
+                metadata.caught_up.remove(&node);
+            }
         } else if has_heard_all {
             commands.extend(self.targets(view, &problem));
         }
@@ -308,7 +320,7 @@ impl Controller {
     }
 
     /// The problem to solve while the nodes of a first placement have not settled. One disk has everything, so they get
-    /// their replicas at once; and the plan is balanced again for each node that comes at about the same time.
+    /// their replicas and leaderships at once; and the plan is balanced again for each node that comes at about the same time.
     fn first_placement(&mut self, view: &View<'_>, problem: &Problem, now: Instant) -> Option<Problem> {
         let is_back = |node: &Candidate| node.holds && node.health == Health::Back;
         if !problem.nodes.values().any(is_back) {

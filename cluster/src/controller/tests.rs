@@ -340,6 +340,8 @@ fn shards_on_one_disk_do_not_wait_for_new_nodes_to_settle() {
     colony.set("settle_after", "1h");
     colony.settle();
     assert_eq!([1, 2, 3].map(|node| colony.replicas(node)), [4, 4, 4]);
+    assert!(colony.leads(2) + colony.leads(3) > 0);
+    assert_eq!(colony.groups[&METADATA].leader, NodeId(1));
 }
 
 #[test]

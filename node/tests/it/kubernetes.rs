@@ -133,6 +133,7 @@ async fn pods_that_find_each_other_before_they_are_ready_found_a_cluster() {
         until("it is ready, and has all replicas", || {
             place.run(&["status"]).code == Some(0)
         });
-        assert_eq!(page(place, "/readyz").await, "ready\n");
+        // A leadership may be moving, which further lines say.
+        assert!(page(place, "/readyz").await.starts_with("ready\n"));
     }
 }
