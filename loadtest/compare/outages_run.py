@@ -44,14 +44,14 @@ class Machines(Testbed):
         super().__init__(options.bin, len(cores), len(edges), host.MemoryGuard(math.inf), options.out / f"logs-{setup}", options.shards)
         settings = {"gateway.mqtt.will_grace": runs.duration(options.grace), **dict(options.settings)}
         self.cluster = Cluster((released or options.bin) / "heronry", cores, edges, options.shards, settings, mqtt=True)
-        self.declares_machines = released is None
 
     def found(self, accounts: int) -> None:
         nodes = self.cluster.nodes.values()
         self.say(f"starting {len(nodes)} nodes of {self.cluster.binary}, with {number(accounts)} accounts")
         host.check_limits(accounts)
         for node in nodes:
-            node.flags += ["--set", f"peer.machine=machine-{machine(node)}"] if self.declares_machines else []
+            # A program that knows the key has been given a machine for each node.
+            node.flags = [f"peer.machine=machine-{machine(node)}" if flag.startswith("peer.machine=") else flag for flag in node.flags]
             node.start(WITH_US)
         self.wait("the first core", lambda: bool(self.cores[0].ask("cluster", "status", "--json")))
         self.cluster.hurry()
