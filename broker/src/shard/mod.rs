@@ -207,6 +207,11 @@ impl Shard {
         self.engine.await_living_edges(lives, elapsed);
     }
 
+    /// Has the next [`tick`](Self::tick) stop waiting for edges that are probably dead, as if their time were over.
+    pub fn pass_over_edges(&mut self, is_absent: impl Fn(EdgeId) -> bool) {
+        self.engine.pass_over_edges(is_absent);
+    }
+
     /// The caller has not given the shard its messages for the time `lag`, as when the process was paused. That time is
     /// added to the shard's time-outs, for the answers may be among those messages.
     pub fn fell_behind(&mut self, lag: Duration, elapsed: Duration) {

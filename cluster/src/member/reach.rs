@@ -104,6 +104,13 @@ impl Member {
             || self.0.reach().may_live(peer, Instant::now())
     }
 
+    /// Whether the link to a process has ended, and no witness has heard the process in two looks. A killed process is
+    /// absent within a second, long before it [is gone](Self::is_gone).
+    pub fn is_absent(&self, peer: PeerId) -> bool {
+        let is_missed = self.0.reach().missed_for(peer.node, Instant::now()) >= LOOK_EVERY;
+        is_missed && self.connected(peer.node).is_none() && !self.0.groups.was_late() && !self.may_live(peer)
+    }
+
     /// The links that are cut, between any two members.
     pub fn cuts(&self) -> Vec<Cut> {
         self.0.reach().cuts(self.id().node, Instant::now())

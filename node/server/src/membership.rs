@@ -203,6 +203,14 @@ fn edge(peer: PeerId) -> EdgeId {
     }
 }
 
+/// A process as the cluster names it.
+fn peer(process: EdgeId) -> PeerId {
+    PeerId {
+        node: heronry_cluster::NodeId(process.node.0),
+        start: process.start,
+    }
+}
+
 /// What other nodes say.
 struct PeerHandler {
     peering: Peering,
@@ -309,11 +317,11 @@ impl Links for MemberLinks {
     }
 
     fn may_live(&self, process: EdgeId) -> bool {
-        let peer = PeerId {
-            node: heronry_cluster::NodeId(process.node.0),
-            start: process.start,
-        };
-        self.0.upgrade().is_some_and(|member| member.may_live(peer))
+        self.0.upgrade().is_some_and(|member| member.may_live(peer(process)))
+    }
+
+    fn is_absent(&self, process: EdgeId) -> bool {
+        self.0.upgrade().is_some_and(|member| member.is_absent(peer(process)))
     }
 
     fn mark(&self) -> u64 {

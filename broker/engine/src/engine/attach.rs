@@ -305,6 +305,13 @@ impl Engine {
         self.unheard.extend_if(lives, until);
     }
 
+    /// See `Shard::pass_over_edges`.
+    pub fn pass_over_edges(&mut self, is_absent: impl Fn(EdgeId) -> bool) {
+        if let Role::CatchingUp(catching_up) = &mut self.role {
+            catching_up.waiting.edges.retain(|edge| !is_absent(*edge));
+        }
+    }
+
     /// The shard has not read its input for a while, so no edge's time is over before `attach_timeout` from `now`.
     pub(super) fn await_unread_attachments(&mut self, now: Duration) {
         let until = now + self.config.limits.attach_timeout;

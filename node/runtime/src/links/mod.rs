@@ -52,6 +52,12 @@ pub trait Links: Send + Sync {
         false
     }
 
+    /// Whether the link to that process has ended, and no other node hears the process.
+    fn is_absent(&self, process: EdgeId) -> bool {
+        let _ = process;
+        false
+    }
+
     /// The number of the last mark of a continuous backup that this process has passed; 0 before the first.
     fn mark(&self) -> u64 {
         0

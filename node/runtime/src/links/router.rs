@@ -409,6 +409,11 @@ impl Router {
         self.outboxes.links().is_some_and(|links| links.may_live(edge))
     }
 
+    /// Whether that edge has no link with any node: a shard that catches up does not wait for it.
+    pub(crate) fn is_absent(&self, edge: EdgeId) -> bool {
+        self.outboxes.links().is_some_and(|links| links.is_absent(edge))
+    }
+
     /// A shard is on this node from now on, or its actor is a new one: it hears who leads the others.
     pub(crate) fn introduce(&self, shard: ShardId) {
         let Some(inbox) = self.inboxes.of(shard) else { return };

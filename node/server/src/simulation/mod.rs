@@ -29,6 +29,7 @@
 //! | `plant.rs` | a world for stories, with clients that keep their connections |
 //! | `splits.rs` | stories of splits |
 //! | `standbys.rs` | stories of backups and standbys |
+//! | `computers.rs` | stories of computers that die, pause or starve |
 //! | `cuts.rs` | stories of single links that are cut for long |
 //! | `tenants.rs` | stories of added domains and their quotas |
 //! | `registration.rs` | a story of a registration key |
@@ -39,6 +40,7 @@ mod back_end;
 mod backups;
 mod board;
 mod commands;
+mod computers;
 mod cuts;
 mod device;
 mod ending;

@@ -433,6 +433,7 @@ impl Evaluator {
         let router = &self.around.router;
         self.shard
             .await_living_edges(|edge| router.may_live(edge), self.elapsed);
+        self.shard.pass_over_edges(|edge| router.is_absent(edge));
         self.step(Shard::tick);
         self.ticks = self.ticks.wrapping_add(1);
         if self.ticks.is_multiple_of(STATS_EVERY) {
