@@ -67,8 +67,6 @@ pub struct Limits {
     /// How long a client that waits for nothing keeps its socket while its shard has no leader. Then it is to try
     /// another edge.
     pub idle_orphan_timeout: Duration,
-    /// The shards' grace period for wills.
-    pub will_grace: Duration,
 }
 
 impl Default for Limits {
@@ -83,7 +81,6 @@ impl Default for Limits {
             persistent_aliases: false,
             keep_alive_max: 0,
             idle_orphan_timeout: Duration::from_secs(300),
-            will_grace: Duration::ZERO,
         }
     }
 }
@@ -393,14 +390,7 @@ impl Client {
 
     /// The shard has had no leader for `time`. A client that waits for an answer has a deadline of its own.
     pub(super) fn orphaned(&mut self, time: Duration, io: &mut Io<'_>) {
-        // This edge may be cut off and count as dead. A client with a will then needs the second half of the grace period
-        // to return elsewhere, and the next call would be too late for that.
-        let (grace, next) = (
-            self.config.limits.will_grace,
-            time + self.config.edge.limits.orphan_timeout,
-        );
-        let has_to_return = !grace.is_zero() && next > grace / 2 && self.session().is_some_and(Session::has_will);
-        if has_to_return || time >= self.config.limits.idle_orphan_timeout {
+        if time >= self.config.limits.idle_orphan_timeout {
             self.end(UNREACHABLE.reason, Some(UNREACHABLE.text), io);
         }
     }

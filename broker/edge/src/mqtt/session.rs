@@ -135,10 +135,6 @@ impl Session {
         self.requests.has_room()
     }
 
-    pub(super) fn has_will(&self) -> bool {
-        self.has_will
-    }
-
     pub(super) fn has_keep_alive(&self) -> bool {
         self.keep_alive > 0
     }

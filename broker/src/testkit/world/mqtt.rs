@@ -102,10 +102,7 @@ impl World {
         }
         let config = mqtt::Config {
             edge: Arc::clone(&self.edge_config),
-            limits: mqtt::Limits {
-                will_grace: self.shard_config.will_grace,
-                ..mqtt::Limits::default()
-            },
+            limits: mqtt::Limits::default(),
         };
         let name = CertifiedName::Host(format!("{}.example.org", client.user).into());
         let tls = ChannelBindings::none().with_client(vec![name]);

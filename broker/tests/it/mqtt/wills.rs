@@ -322,18 +322,12 @@ fn a_request_of_a_connection_that_has_missed_its_end_closes_the_socket() {
 }
 
 #[test]
-fn an_edge_that_is_cut_off_sends_clients_with_wills_away_within_half_of_the_grace_period() {
+fn an_idle_client_with_a_will_stays_while_the_cluster_has_no_majority() {
     let (mut world, watcher, device) = watched(1, GRACE, clean());
-    let [_, without_will] = ["cy/c", "dan/c"].map(|name| world.client(name));
-    assert_eq!(world.clients[without_will].edge, world.clients[device].edge);
-    world.cut_off_edge_of(device);
-    world.seconds_pass(GRACE / 2 - 1);
+    let time = Duration::from_secs(2 * GRACE);
+    world.fault(Fault::Quorum { time });
+    world.seconds_pass(4 * GRACE);
     assert!(world.is_connected(device));
-    world.seconds_pass(1);
-    assert!(!world.is_connected(device) && world.is_connected(without_will));
-    world.connect_again(device);
-    world.seconds_pass(2 * GRACE);
-    world.links_return();
     assert_eq!(world.got(watcher), NOTHING);
 }
 

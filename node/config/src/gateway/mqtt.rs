@@ -57,7 +57,7 @@ pub struct Mqtt {
     #[serde(with = "units::Time")]
     pub keep_alive_max: Duration,
     /// How long a will waits when the broker ends a connection: an edge stops, is drained, dies or loses the cluster. A client that is back by then
-    /// causes no will. Rounded up to seconds. Give cores and edges the same value: an edge without a leader sends clients with wills away in time.
+    /// causes no will. Rounded up to seconds; read by cores.
     #[serde(with = "units::Time")]
     pub will_grace: Duration,
     /// Whether the will of a connection is published when another one takes its persistent session over and continues it
@@ -166,7 +166,6 @@ impl Mqtt {
             topic_aliases_max: self.topic_aliases_max,
             persistent_aliases: self.persistent_aliases,
             keep_alive_max: keep_alive_max.try_into().unwrap_or(u16::MAX),
-            will_grace: self.will_grace,
             ..Limits::default()
         }
     }
