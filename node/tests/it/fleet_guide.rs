@@ -56,7 +56,7 @@ fn a_maker_finds_commands_updates_and_erases_while_a_core_dies() {
             .find(|line| line.contains(mark))
             .unwrap()
             .split_whitespace()
-            .nth_back(1)
+            .nth_back(2)
             .unwrap()
     };
     assert!(cell("replicas  leads") == "leads" && cell(":5273 ") != "0", "{before}");
