@@ -7,8 +7,10 @@
 //! device has sent in several sessions may have come from any of them, so two messages are only compared when no
 //! session has sent them the other way round; and when two machines were dead at a time and a later session has sent
 //! both again, it may be that the first time only the second of them arrived: then that one comes again.
+//!
+//! A message that has come back as an error holds back no later one, although after a time-out it may still arrive.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{History, Violation, What, account};
 
@@ -17,10 +19,11 @@ type Sent<'a> = BTreeMap<(&'a str, &'a str), Vec<&'a str>>;
 
 pub(super) fn check(history: &History, found: &mut Vec<Violation>) {
     let (mut sent, mut came, mut came_last) = (Sent::new(), BTreeMap::new(), BTreeMap::new());
-    let mut two_dead = false;
+    let (mut two_dead, mut refused) = (false, BTreeSet::new());
     for (place, event) in history.events().iter().enumerate() {
         match &event.what {
             What::TwoDead => two_dead = true,
+            What::Refused { id, .. } => refused.extend([id.as_str()]),
             What::Sent { session, to, id, .. } => sent.entry((session, to)).or_default().push(id),
             What::Delivered { id, .. } => {
                 came.entry((account(&event.by), id.as_str())).or_insert(place);
@@ -49,6 +52,7 @@ pub(super) fn check(history: &History, found: &mut Vec<Violation>) {
                         });
                     }
                 }
+                _ if refused.contains(id) => {}
                 _ => latest = Some((place, id)),
             }
         }

@@ -312,6 +312,19 @@ fn with_two_machines_dead_the_second_may_have_come_before_both_were_sent_again()
 }
 
 #[test]
+fn a_refused_message_may_come_after_a_later_one() {
+    let story = "a@x/1 sent s1 b@x m1
+         a@x/1 sent s1 b@x m2
+         b@x/1 delivered t1 a@x/1 m2
+         b@x/1 delivered t1 a@x/1 m1";
+    holds(&format!("{story}\na@x/1 refused m1"));
+    fails(
+        &format!("{story}\na@x/1 refused m2"),
+        &["b@x received m2 before m1, which session s1 had sent before it"],
+    );
+}
+
+#[test]
 fn a_row_is_what_was_written_last() {
     holds(
         "a@x/1 reads r1 row
