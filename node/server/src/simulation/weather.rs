@@ -238,6 +238,8 @@ impl Weather {
         }
         if wrong.trouble == Unleased && self.has_outages {
             wrong.until += OUTAGE;
+            // As without a majority, stanzas time out, and a sender may lose the error with its session.
+            world.devices.record("weather", What::TwoDead);
         }
         world.meets(wrong.trouble);
         if wrong.trouble == Drained {
