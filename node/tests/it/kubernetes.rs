@@ -133,7 +133,10 @@ async fn pods_that_find_each_other_before_they_are_ready_found_a_cluster() {
         until("it is ready, and has all replicas", || {
             place.run(&["status"]).code == Some(0)
         });
-        // A leadership may be moving, which further lines say.
         assert!(page(place, "/readyz").await.starts_with("ready\n"));
+    }
+    for place in &places {
+        // Further lines name leaderships that are still moving.
+        crate::sdk_things::eventually(async || page(place, "/readyz").await == "ready\n").await;
     }
 }
