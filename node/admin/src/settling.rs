@@ -1,5 +1,5 @@
 //! Settling: before a backup reads the shards, what has been acknowledged comes to rest in them
-//! (`broker/engine/src/engine/backlog.rs`).
+//! (`broker/engine/src/engine/operations/backlog.rs`).
 
 use std::time::Duration;
 

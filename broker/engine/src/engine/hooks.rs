@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::account::avatar::Image;
 use super::account::uses::Uses;
-use super::endings::Ending;
+use super::lifecycle::endings::Ending;
 use super::session::Receipt;
 use super::{Config, ShardMap};
 use super::{Engine, Findings, Inspect, Io, Log, Loss, Service, SessionIndex, SessionInfo, Subscription, Transaction};
@@ -257,7 +257,7 @@ pub trait Clients {
 
     /// Queues the ends of those among `limit` clients, beginning at the name `from`, that the sweep ends. Returns the name of the
     /// next client.
-    fn sweep(&mut self, sweep: &super::sweeps::Sweep, from: &str, limit: usize) -> Option<String>;
+    fn sweep(&mut self, sweep: &super::lifecycle::sweeps::Sweep, from: &str, limit: usize) -> Option<String>;
 
     /// Gives a message to the clients of its recipient that have subscribed to messages. Returns whether one took it.
     fn take_message(&mut self, transaction: &mut Transaction, stanza: &Stanza, io: &mut Io<'_>) -> bool;

@@ -5,8 +5,8 @@
 //! through [`Service`] and [`hooks`], and alone performs effects.
 //!
 //! Each evaluation is a [`Transaction`]. [`Engine::finish`] proposes its writes as one batch and queues its effects,
-//! which wait in the [`pipeline`] until the entity's last batch is committed. The router then performs them
-//! ([`performing`]). A stanza takes this path:
+//! which wait in the pipeline until the entity's last batch is committed. The router then performs them
+//! ([`commits`]). A stanza takes this path ([`stanzas`]):
 //!
 //! ```text
 //! frames   Submit ► the sender's account: own request, or Forward to the recipient's shard
@@ -15,104 +15,43 @@
 //! frames   Answer ► the frame is done ► Accepted
 //! ```
 //!
-//! - Terms: [`loading`] and [`attach`] begin one; [`carried_over`], [`former_leader`] and [`lost`] save sessions and deliveries across
-//!   a failover; [`copies`] keeps sessions at a third node; [`executed`] recognizes repeated frames.
-//!   An edge that is [`returning`] gets a round of its own.
-//! - Sessions: [`session`] is the record and [`sessions`] the table. [`negotiation`] binds and resumes, [`drain`]
-//!   delivers queued rows, [`detach`] and [`endings`] end sessions, [`displacement`] makes room for new ones, and
-//!   [`handover`] passes unconfirmed messages on. [`resumptions`] wait for open frames.
-//! - Accounts: [`account`] has roster, presence and extensions; [`consequences`] turns the results of a feature into
-//!   effects; [`departing`] makes services forget a removed account.
-//! - Rights: [`rights`] decides all of them. [`policies`] keeps the policies of domains, [`rules`] has their dry runs, and
-//!   [`owners`] tells all shards who owns a thing.
-//! - The admin port: [`admin_access`] keeps its keys, sessions and audit entries.
-//! - Other shards: [`peers`] keeps unanswered messages, with [`patience`] for those that make [`progress`]; [`durable`] has exactly-once effects, [`gathering`] collects
-//!   the answers of several shards, and [`revocations`] holds answers until a roster change is applied.
-//! - More shards: [`split`] copies the shard's own rows, drains it, and cuts it into its successors.
-//! - Streams: [`streams`] has the catalogs and the ends of the parts, and appends records. [`connections`] gives
-//!   them the events of devices.
+//! - Terms: [`terms`] begins one, and [`copies`] keeps sessions at a third node.
+//! - Sessions: [`session`] is the record and its table, and [`lifecycle`] binds, resumes and ends them.
+//! - Accounts: [`account`] has roster, presence and extensions. [`rights`] decides what an account may do.
+//! - Other shards: [`shards`] has messages and answers, [`durable`] exactly-once effects, and [`shared`] the rows that every
+//!   shard has. [`split`] cuts the shard into its successors.
+//! - Streams: [`streams`] has the catalogs and the ends of the parts, and appends records.
 //! - Other domains: [`foreign`] routes to [`component`] connections and to the queues of [`federation`].
-//! - Load: [`routine`] recognizes steps that read no row, [`scans`] reads many rows off the shard's thread,
-//!   [`actors`] gives busy entities an actor, and [`overload`] sheds load.
-//! - Operations: [`operator`], [`inspection`], [`trace`], [`audit`], [`losses`], [`refusals`], [`metering`], [`backlog`],
-//!   [`incidents`], [`restore`] and [`standby`].
+//! - Load: [`actors`] gives busy entities an actor, and [`overload`] sheds load.
+//! - Operators: [`operations`] and [`trace`]; [`admin_access`] keeps the keys, sessions and audit entries of the admin port.
 
 pub mod account;
 pub(crate) mod actors;
 mod admin_access;
-mod attach;
-mod audit;
-mod backlog;
-pub mod browsing;
-mod carried_over;
+pub(crate) mod commits;
 pub mod component;
-pub mod connections;
-mod consequences;
 mod copies;
-mod deliver;
-mod departing;
-mod detach;
-mod displacement;
-mod domains;
-mod drain;
 pub mod durable;
-pub mod endings;
-mod executed;
 pub mod federation;
 pub mod foreign;
-mod former_leader;
-mod frames;
-mod gathering;
-mod gone;
-pub(crate) mod grants;
-mod handover;
-mod holds;
 pub mod hooks;
-mod inbox;
-mod incidents;
-mod inspection;
 mod io;
-mod loading;
-mod losses;
-mod lost;
-mod metering;
-mod negotiation;
-mod operator;
+pub(crate) mod lifecycle;
+pub(crate) mod operations;
 mod overload;
-pub mod owners;
-mod patience;
-mod payloads;
-mod peers;
-mod performing;
-mod pipeline;
-mod policies;
 #[cfg(feature = "testkit")]
 mod probes;
-mod profiles;
-mod progress;
-mod recovery;
-mod refusals;
-mod restore;
-mod results;
-mod resumptions;
-mod returning;
-mod revocations;
 pub mod rights;
-mod roles;
 mod router;
-mod routine;
-mod rules;
-pub mod scans;
 mod service;
 pub mod session;
-mod sessions;
+pub(crate) mod shards;
+pub(crate) mod shared;
 mod split;
-mod standby;
+pub(crate) mod stanzas;
 pub mod streams;
-pub mod sweeps;
-mod taking_over;
+pub(crate) mod terms;
 mod trace;
-mod transaction;
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
@@ -125,19 +64,19 @@ use crate::engine::federation::Queues;
 use crate::failure_domains::FailureDomains;
 use crate::link::{NodeId, SessionId, ShardId, Term};
 use crate::rows::{Deadlines, View, WorkingRows};
-use attach::CatchingUp;
-use carried_over::CarriedOver;
-use endings::Endings;
-use gathering::Gatherings;
-use gone::Gone;
 use heronry_rows::{Key, Rows, Timestamp, Value};
 use heronry_xmpp::jid::BareJid;
+use lifecycle::endings::Endings;
+use lifecycle::gone::Gone;
 use overload::Overload;
-use peers::Peers;
+use shards::gathering::Gatherings;
+use shards::peers::Peers;
+use terms::attach::CatchingUp;
+use terms::carried_over::CarriedOver;
 
-use revocations::Revocations;
-use scans::Scans;
+use operations::scans::Scans;
 use session::Session;
+use shards::revocations::Revocations;
 
 pub use crate::config::{Config, Conflict, Creators, IqFromStrangers, Limits};
 pub use crate::engine::account::commands::administration::{Stop, access_lists::AccessLists};
@@ -149,34 +88,38 @@ pub use crate::engine::account::tokens::HeldToken;
 pub use crate::levels::{HIGHEST as FEATURE_LEVEL, INSPECTION as INSPECTION_LEVEL, SUCCESSION as SUCCESSION_LEVEL};
 pub use crate::shard_map::ShardMap;
 
+pub use lifecycle::{connections, endings, sweeps};
+pub use operations::{browsing, scans};
+pub use shared::owners;
+
 pub use actors::BusyEntity;
-pub use audit::{Act, Audit};
-pub use backlog::{HOPS_MAX, Lane};
-pub use inspection::{AccountFacts, Findings, Inspect, Inspection, SubscribersOf, Subscription, Will};
+pub use commits::pipeline::BatchNo;
 pub use io::{Activity, Event, Io, Output, Stats};
-pub use losses::Loss;
-pub use operator::OPERATOR_RESOURCE;
+pub use operations::audit::{Act, Audit};
+pub use operations::backlog::{HOPS_MAX, Lane};
+pub use operations::inspection::{AccountFacts, Findings, Inspect, Inspection, SubscribersOf, Subscription, Will};
+pub use operations::losses::Loss;
+pub use operations::refusals::RefusalReason;
+pub use operations::restore::NotRestored;
+pub use operations::restore::{Phase, Restore};
+pub use operations::scans::Scan;
 pub use overload::Relief;
-pub use pipeline::BatchNo;
-pub use refusals::RefusalReason;
-pub use restore::NotRestored;
-pub use restore::{Phase, Restore};
-pub use scans::Scan;
+pub use stanzas::operator::OPERATOR_RESOURCE;
 pub use trace::TraceStep;
 
-pub use gathering::{Collector, Gathering, Next};
+pub use commits::pipeline::Pipeline;
+pub(crate) use commits::transaction::PendingBroadcast;
+pub use commits::transaction::{Effect, Transaction};
 pub use hooks::Hooks;
 pub use hooks::ServiceFunctions;
-pub use peers::Pressure;
-pub use pipeline::Pipeline;
-pub use restore::restored_account;
-pub use roles::OtherSessions;
+pub use operations::restore::restored_account;
 pub use router::Router;
 pub use service::{Departure, Log, Service, ServiceCollector, ServiceTask};
-pub use sessions::SessionIndex;
-pub(crate) use sessions::Sessions;
-pub(crate) use transaction::PendingBroadcast;
-pub use transaction::{Effect, Transaction};
+pub use session::table::SessionIndex;
+pub(crate) use session::table::Sessions;
+pub use shards::gathering::{Collector, Gathering, Next};
+pub use shards::peers::Pressure;
+pub use shared::roles::OtherSessions;
 
 #[derive(Debug)]
 enum Role {
@@ -185,7 +128,7 @@ enum Role {
     Loading,
     CatchingUp(Box<CatchingUp>),
     Leading,
-    /// It has the term, and evaluates nothing before its split is cut or given up, or its [round](standby) has ended.
+    /// It has the term, and evaluates nothing before its split is cut or given up, or its [round](operations::standby) has ended.
     Sealed,
 }
 
@@ -197,7 +140,7 @@ pub struct Engine {
     services: &'static ServiceFunctions,
     term: Term,
     role: Role,
-    loading: Option<Box<loading::Loading>>,
+    loading: Option<Box<terms::loading::Loading>>,
     /// The last time that was given to a batch or a row.
     clock: u64,
     /// Uncommitted writes and cached rows, over the applied rows that each step is given.
@@ -211,16 +154,16 @@ pub struct Engine {
     /// Operators' live traces.
     traces: Vec<trace::Trace>,
     /// Dry runs of access rules.
-    trials: Vec<rules::DryRun>,
+    trials: Vec<operations::rules::DryRun>,
     labels_audited: rights::Audited,
     verdicts: rights::VerdictCache,
-    losses: losses::Losses,
+    losses: operations::losses::Losses,
     meter: crate::quotas::Meter,
     sessions: Sessions,
     sessions_bound: u32,
     peers: Peers,
-    patience: patience::Patience,
-    progress: progress::Progress,
+    patience: shards::patience::Patience,
+    progress: shards::progress::Progress,
     /// The number of unacknowledged presence broadcasts for each frame or ended session that waits for them.
     pending_broadcasts: HashMap<PendingBroadcast, usize>,
     /// Ended sessions whose unavailable presence missed a shard that had no leader.
@@ -229,7 +172,7 @@ pub struct Engine {
     federation: Queues,
     /// Connections and sessions that are queued to end.
     endings: Endings,
-    sweeps: VecDeque<sweeps::Sweep>,
+    sweeps: VecDeque<lifecycle::sweeps::Sweep>,
     /// The effects that start the backlogs of sessions again after a failure, until their slice.
     backlogs: VecDeque<(SessionId, Effect)>,
     /// Whether the driver has been asked for a slice of recovery.
@@ -239,7 +182,7 @@ pub struct Engine {
     /// Answers that wait until pubsub nodes have applied a roster change.
     revocations: Revocations,
     /// The domains whose things all shards know the owners of.
-    sharing: owners::Sharing,
+    sharing: shared::owners::Sharing,
     /// Whether the things service has rows from an earlier term or a backup, and so perhaps of another configuration.
     has_inherited_things: bool,
     exclusions: rights::Exclusions,
@@ -254,14 +197,14 @@ pub struct Engine {
     restoring: bool,
     /// Whether a restore has come to its end.
     is_restored: bool,
-    standby: standby::Standby,
+    standby: operations::standby::Standby,
     /// Sessions whose accepted prefix grew since the last [`Router::flush`].
     accepted: Vec<SessionIndex>,
-    resumptions: resumptions::Resumptions,
+    resumptions: lifecycle::resumptions::Resumptions,
     /// The edges without which it leads, and that may still attach their MQTT clients.
-    unheard: attach::Awaited,
+    unheard: terms::attach::Awaited,
     /// The edges that are in a round of their own.
-    returning: std::collections::BTreeMap<crate::link::EdgeId, returning::Round>,
+    returning: std::collections::BTreeMap<crate::link::EdgeId, terms::returning::Round>,
     /// The notification interests of devices (XEP-0115).
     capabilities: Capabilities,
     /// How stanzas are spread over the connections of components.
@@ -270,7 +213,7 @@ pub struct Engine {
     commands: Commands,
     /// Frames that wait for the answers of several shards.
     gatherings: Gatherings,
-    holds: holds::Holds,
+    holds: commits::holds::Holds,
     /// Removed accounts that the services have yet to forget.
     departing: BTreeSet<BareJid>,
     /// Sessions whose queues are not read until a replay is over.
@@ -280,7 +223,7 @@ pub struct Engine {
     /// The catalogs, and the ends of this shard's parts.
     streams: streams::State,
     /// The domains that have connection events.
-    connections: connections::Connections,
+    connections: lifecycle::connections::Connections,
     /// The entities that have an actor.
     actors: actors::Actors,
     notices: Notices,
@@ -310,7 +253,7 @@ impl Engine {
             failure_domains: Arc::default(),
             restoring: false,
             is_restored: false,
-            standby: standby::Standby::default(),
+            standby: operations::standby::Standby::default(),
             pending_broadcasts: HashMap::new(),
             late_unavailable: BTreeSet::new(),
             federation: Queues::default(),
@@ -320,7 +263,7 @@ impl Engine {
             is_recovering: false,
             gone: Gone::default(),
             revocations: Revocations::default(),
-            sharing: owners::Sharing::default(),
+            sharing: shared::owners::Sharing::default(),
             has_inherited_things: false,
             exclusions: rights::Exclusions::default(),
             push_deadlines: Deadlines::default(),
@@ -338,26 +281,26 @@ impl Engine {
             trials: Vec::new(),
             labels_audited: rights::Audited::default(),
             verdicts: rights::VerdictCache::default(),
-            losses: losses::Losses::default(),
+            losses: operations::losses::Losses::default(),
             sessions: Sessions::default(),
             sessions_bound: 0,
             peers: Peers::default(),
-            patience: patience::Patience::default(),
-            progress: progress::Progress::default(),
+            patience: shards::patience::Patience::default(),
+            progress: shards::progress::Progress::default(),
             accepted: Vec::new(),
-            resumptions: resumptions::Resumptions::default(),
-            unheard: attach::Awaited::default(),
+            resumptions: lifecycle::resumptions::Resumptions::default(),
+            unheard: terms::attach::Awaited::default(),
             returning: Default::default(),
             capabilities: Capabilities::default(),
             components: Components::default(),
             commands: Commands::default(),
             gatherings: Gatherings::default(),
-            holds: holds::Holds::default(),
+            holds: commits::holds::Holds::default(),
             departing: BTreeSet::new(),
             paused: BTreeSet::new(),
             scans: Scans::default(),
             streams: streams::State::default(),
-            connections: connections::Connections::default(),
+            connections: lifecycle::connections::Connections::default(),
             actors: actors::Actors::default(),
             notices: Notices::default(),
             carried_over: CarriedOver::default(),

@@ -6,7 +6,7 @@
 //! the copy has all that the device has seen, and an edge's confirmation of a delivery says that the holder has it too.
 //!
 //! [`choosing`] finds and replaces the holder, and names it in a [`row`]. The [`pass`] copies idle sessions in the
-//! background. [`holder`] is the follower's side, and [`former_leader`](super::former_leader) fetches the copies after a failure.
+//! background. [`holder`] is the follower's side, and [`former_leader`](super::terms::former_leader) fetches the copies after a failure.
 
 mod choosing;
 mod gate;

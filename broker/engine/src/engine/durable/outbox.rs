@@ -9,7 +9,7 @@ use super::super::{Effect, Io, Lane, Transaction};
 use super::{LastRow, last_number};
 use crate::component::relay;
 use crate::engine::hooks::Clients;
-use crate::engine::peers::Peers;
+use crate::engine::shards::peers::Peers;
 use crate::engine::{Engine, Hooks, Pressure, Router, Service};
 use crate::levels;
 use crate::link::mqtt::peer::EffectBody;

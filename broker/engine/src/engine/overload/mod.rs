@@ -217,7 +217,7 @@ impl<H: Hooks> Router<'_, H> {
 
     /// Messages and publishers' requests may be refused. A repeat may not, for it may have been carried out; nor a
     /// routine message, which costs no more than its refusal; nor an owner's request, which may be what ends the
-    /// overload. A sender with no other open stanza waits, and so do all while a shard is [slow](super::progress): their
+    /// overload. A sender with no other open stanza waits, and so do all while a shard is [slow](super::shards::progress): their
     /// edges hold them back.
     fn may_shed(&self, forward: &Forward) -> bool {
         let stanza = &forward.stanza;

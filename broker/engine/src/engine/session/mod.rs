@@ -7,6 +7,7 @@ mod inbound;
 mod outbound;
 mod repeats;
 mod row;
+pub(crate) mod table;
 
 use std::collections::HashMap;
 use std::sync::Arc;

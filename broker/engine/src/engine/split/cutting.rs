@@ -2,8 +2,8 @@
 
 use super::SplitRow;
 use super::copying::BATCH_BYTES;
-use crate::engine::endings::Endings;
-use crate::engine::scans::Scans;
+use crate::engine::lifecycle::endings::Endings;
+use crate::engine::operations::scans::Scans;
 use crate::engine::{Engine, Hooks, Io, Output, Role, Router, Service as _, Transaction};
 use crate::link::{ShardId, Term, ToEdge};
 use crate::split::Cut;

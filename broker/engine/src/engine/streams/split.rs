@@ -2,7 +2,7 @@
 //! of its own when it loads its copy of the catalog.
 
 use super::rows::catalog_key;
-use crate::engine::{Engine, ShardMap, Transaction, connections};
+use crate::engine::{Engine, ShardMap, Transaction, lifecycle::connections};
 use crate::link::streams::{Change, Changing};
 use crate::policy::{FIRST_SHARD, Subject};
 use crate::split::Heirs;

@@ -17,12 +17,12 @@ use crate::engine::account::management::{Account, AccountListing, Administer, Ad
 use crate::engine::account::notices::headline;
 use crate::engine::account::roster::long::RosterListing;
 use crate::engine::account::roster::row::{RosterRow, roster_key};
-use crate::engine::endings::Ending;
-use crate::engine::frames::revocation_timed_out;
 use crate::engine::hooks::{Cause, ClientIndex, Clients};
-use crate::engine::revocations::fleet_timed_out;
-use crate::engine::scans::Subject;
+use crate::engine::lifecycle::endings::Ending;
+use crate::engine::operations::scans::Subject;
 use crate::engine::session::Receipt;
+use crate::engine::shards::revocations::fleet_timed_out;
+use crate::engine::stanzas::frames::revocation_timed_out;
 use crate::engine::{
     Act, Audit, Collector, Effect, Gathering, Hooks, Io, Next, Output, RefusalReason, SessionIndex, Transaction,
 };

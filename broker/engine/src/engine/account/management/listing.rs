@@ -2,7 +2,7 @@
 //! §4.19), a slice of rows at a time.
 
 use crate::engine::account::commands::administration::{Outcome, Users};
-use crate::engine::scans::Subject;
+use crate::engine::operations::scans::Subject;
 use crate::engine::session::Receipt;
 use crate::engine::{Engine, Io};
 use crate::link::Forward;

@@ -16,8 +16,8 @@ use self::row::disabled_key;
 use crate::admin_access::{AccessAnswer, AccessRequest};
 use crate::domains::{DomainAnswer, DomainRequest};
 use crate::engine::account::registration::keys::{KeyCommand, RegistrationKey};
-use crate::engine::endings::Ending;
 use crate::engine::hooks::{Cause, ClientIndex, Clients, Nodes, Streams as _};
+use crate::engine::lifecycle::endings::Ending;
 use crate::engine::{
     Effect, Engine, Findings, HeldToken, Hooks, Inspect, Io, Output, Phase, Restore, Router, TraceStep, Transaction,
 };

@@ -4,7 +4,7 @@ use crate::engine::account::commands::administration::Outcome;
 use crate::engine::account::roster::payload::{self, Item};
 use crate::engine::account::roster::reading::RosterReading;
 use crate::engine::account::roster::row::contacts;
-use crate::engine::scans::Subject;
+use crate::engine::operations::scans::Subject;
 use crate::engine::session::Receipt;
 use crate::engine::{Effect, Engine, Io, SessionIndex, Transaction};
 use crate::feature::Audience;

@@ -1,0 +1,114 @@
+//! Sweeps: passes through a shard's sessions, in slices, that queue the [endings](super::endings) of lost connections.
+//!
+//! A session whose client acts before the sweep has reached it is judged at once, so no client can tell how far a sweep is.
+
+use std::collections::BTreeSet;
+
+use super::endings::{Ending, Subject};
+use crate::engine::hooks::Clients;
+use crate::engine::session::Session;
+use crate::engine::{Engine, Hooks, Io, Router};
+use crate::link::{Conn, EdgeId};
+
+/// The connections that a sweep ends.
+#[derive(Debug)]
+pub enum Lost {
+    /// All of this edge.
+    At(EdgeId),
+    /// Those of MQTT at this edge that have not resumed in this term.
+    InheritedAt(EdgeId),
+    /// The same at all edges but these.
+    InheritedExcept(BTreeSet<EdgeId>),
+}
+
+/// A sweep under way.
+#[derive(Debug)]
+pub struct Sweep {
+    lost: Lost,
+    /// Connections that their edge has named, or that have logged in since the sweep began.
+    spared: BTreeSet<(EdgeId, Conn)>,
+    /// Where it goes on among the sessions of XMPP, unless it is through with them.
+    next_session: Option<u32>,
+    /// The same among MQTT clients.
+    next_client: Option<String>,
+}
+
+impl Sweep {
+    /// Whether it ends a connection. One `is_inherited` if it is of MQTT and has not resumed in this term.
+    pub fn ends(&self, edge: EdgeId, conn: Conn, is_inherited: bool) -> bool {
+        let is_lost = match &self.lost {
+            Lost::At(lost) => *lost == edge,
+            Lost::InheritedAt(lost) => is_inherited && *lost == edge,
+            Lost::InheritedExcept(edges) => is_inherited && !edges.contains(&edge),
+        };
+        is_lost && !self.spared.contains(&(edge, conn))
+    }
+
+    fn ending_of(&self, session: &Session) -> Option<(Subject, Ending)> {
+        let Session { id, edge, conn, .. } = *session;
+        let is_lost = self.ends(edge, conn, false) && session.is_attached();
+        is_lost.then_some((Subject::Session(id), Ending::EdgeLost(id, edge, conn)))
+    }
+}
+
+impl Engine {
+    /// Begins a sweep, whose first slice comes with the next tick at the latest.
+    pub fn begin_sweep(&mut self, lost: Lost, spared: BTreeSet<(EdgeId, Conn)>) {
+        self.sweeps.push_back(Sweep {
+            next_session: matches!(lost, Lost::At(_)).then_some(0),
+            next_client: Some(String::new()),
+            lost,
+            spared,
+        });
+    }
+
+    /// A connection logs in: its edge is back, if it counted as dead.
+    pub(crate) fn spare(&mut self, edge: EdgeId, conn: Conn) {
+        for sweep in self.sweeps.iter_mut().filter(|sweep| sweep.ends(edge, conn, false)) {
+            sweep.spared.insert((edge, conn));
+        }
+    }
+}
+
+impl<H: Hooks> Router<'_, H> {
+    /// Continues the oldest sweep.
+    pub(crate) fn sweep_slice(&mut self, io: &mut Io<'_>) {
+        let Some(mut sweep) = self.engine.sweeps.pop_front() else {
+            return;
+        };
+        let slice = self.engine.config.recovery_slice;
+        if let Some(from) = sweep.next_client.take() {
+            sweep.next_client = self.clients().sweep(&sweep, &from, slice);
+        }
+        if let Some(from) = sweep.next_session {
+            let (sessions, to) = (&self.engine.sessions, from.saturating_add(slice as u32));
+            sweep.next_session = sessions.is_beyond(to).then_some(to);
+            let endings = Vec::from_iter(sessions.numbered(from..to).filter_map(|it| sweep.ending_of(it)));
+            self.engine.queue_endings(endings);
+        }
+        if sweep.next_client.is_some() || sweep.next_session.is_some() {
+            self.engine.sweeps.push_front(sweep);
+        }
+        if !self.engine.sweeps.is_empty() {
+            self.engine.recover_later(io);
+        }
+        self.continue_endings(io);
+    }
+
+    /// Has all sweeps judge one session now.
+    pub(crate) fn sweep_one(&mut self, subject: &Subject) {
+        let sweeps = std::mem::take(&mut self.engine.sweeps);
+        for sweep in &sweeps {
+            match subject {
+                Subject::Client(name) => drop(self.clients().sweep(sweep, name, 1)),
+                Subject::Session(id) => {
+                    let sessions = &self.engine.sessions;
+                    let ending = sessions.find(*id).and_then(|it| sweep.ending_of(sessions.get(it)?));
+                    self.engine.queue_endings(ending);
+                }
+                Subject::Account(_) | Subject::FormerLeader(_) | Subject::Term => {}
+            }
+        }
+        self.engine.sweeps = sweeps;
+    }
+}

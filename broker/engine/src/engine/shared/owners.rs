@@ -1,0 +1,294 @@
+//! Owners of things in every shard: the things service announces each change of an owner or of its rules, and each shard
+//! keeps a copy for the access rules (`docs/decisions/0047-rights-of-owners.md`).
+//!
+//! That begins when a domain's policy first names things: the domain is *shared* from then on.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use prost::Message;
+
+use crate::engine::{Administered, Effect, Engine, Io, Transaction};
+use crate::link::{Durable, ShardId};
+use crate::policy::{HeldRoles, Kept, OwnersEffect, ThingAccess};
+use crate::rows::{EvaluationRows, for_each_row};
+use crate::tables::{Table, account_key, shard_key};
+use heronry_rows::{Key, Rows, RowsError, Value};
+use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::stanza::{IqType, Stanza, StanzaError};
+
+/// A leader's state: nothing for each thing.
+#[derive(Debug, Default)]
+pub(crate) struct Sharing {
+    /// The shared domains.
+    domains: BTreeMap<String, SharingRow>,
+    /// The effects of the last slice. The next one waits for them.
+    awaited: Vec<(ShardId, u64)>,
+    /// Grows with each change of the copies.
+    changes: u64,
+}
+
+/// How far a shard has announced the things that it had before their domain was shared.
+#[derive(Clone, PartialEq, Message)]
+struct SharingRow {
+    /// Where the things service goes on.
+    #[prost(bytes = "bytes", tag = "1")]
+    from: Bytes,
+    #[prost(bool, tag = "2")]
+    is_done: bool,
+}
+
+/// The key of the last [`ThingAccess`] that a thing's shard has announced.
+pub fn announced_key(thing: &str) -> Key {
+    account_key(Table::ThingAccess, thing, &[])
+}
+
+impl Engine {
+    /// Whether changes of a domain's things are announced.
+    pub fn shares_owners_of(&self, domain: &str) -> bool {
+        self.sharing.domains.contains_key(domain)
+    }
+
+    /// Whether those of any domain are.
+    pub fn shares_owners(&self) -> bool {
+        !self.sharing.domains.is_empty()
+    }
+
+    /// A number that grows whenever a copy changes.
+    pub fn owner_changes(&self) -> u64 {
+        self.sharing.changes
+    }
+
+    /// Something else than a copy has changed what the access rules read from rows.
+    pub(crate) fn note_owner_change(&mut self) {
+        self.sharing.changes += 1;
+    }
+}
+
+/// The error for a change that some shard has not confirmed in time.
+pub fn unconfirmed() -> StanzaError {
+    StanzaError::recipient_unavailable().with_text("it is done, but not all shards know of it yet")
+}
+
+impl Engine {
+    /// Reads the shared domains at the start of a term.
+    pub(crate) fn load_owners(&mut self, io: &Io<'_>) -> Result<(), RowsError> {
+        let (prefix, sharing) = (Kept::Sharing.key(self.own_slot(), ""), &mut self.sharing);
+        sharing.domains.clear();
+        sharing.awaited.clear();
+        sharing.changes += 1;
+        for_each_row(io.rows, &prefix, |key, value| {
+            let domain = std::str::from_utf8(key.get(prefix.len()..)?).ok()?;
+            let row = SharingRow::decode(value.clone()).ok()?;
+            sharing.domains.insert(domain.to_owned(), row);
+            Some(())
+        })?;
+        Ok(())
+    }
+
+    /// Shares a domain, unless it is.
+    pub(crate) fn share_owners(&mut self, transaction: &mut Transaction, domain: &str) {
+        if !self.shares_owners_of(domain) {
+            self.note_owners(transaction, domain, SharingRow::default());
+        }
+    }
+
+    /// Goes through all things of the shared domains again, after a restore has brought some.
+    pub(crate) fn share_owners_anew(&mut self, transaction: &mut Transaction) {
+        for domain in std::mem::take(&mut self.sharing.domains).keys() {
+            self.share_owners(transaction, domain);
+        }
+    }
+
+    /// Forgets a removed domain.
+    pub(crate) fn unshare_owners(&mut self, transaction: &mut Transaction, domain: &str) {
+        if self.sharing.domains.remove(domain).is_some() {
+            transaction.delete(Kept::Sharing.key(self.own_slot(), domain));
+        }
+    }
+
+    /// Shares a domain for an operator. The answer is `Done` once all shards have this one's things, and `Unknown` while it
+    /// still has some to announce.
+    pub(crate) fn share_owners_for_operator(&mut self, ticket: u64, domain: &str, io: &mut Io<'_>) {
+        let mut transaction = Transaction::of_shard();
+        let answer = |result| Effect::Administered(ticket, result);
+        if self.feature_level() < crate::levels::EVERY_THING {
+            return self.defer(answer(Administered::Unavailable));
+        }
+        self.share_owners(&mut transaction, domain);
+        if self.sharing.domains.get(domain).is_some_and(|row| row.is_done) {
+            let late = answer(Administered::Unavailable);
+            self.answer_after_all_effects(&mut transaction, answer(Administered::Done), late, io);
+        } else {
+            transaction.cause(answer(Administered::Unknown));
+        }
+        self.finish(transaction, io);
+    }
+
+    /// A domain with things that this shard has yet to announce, and where it goes on. `None` too while a slice is under way.
+    pub fn next_slice_of_owners(&self) -> Option<(String, Bytes)> {
+        let (domain, row) = self.sharing.domains.iter().find(|(_, row)| !row.is_done)?;
+        let mut awaited = self.sharing.awaited.iter();
+        let may_go_on = !self.restoring && awaited.all(|(shard, number)| self.has_done(*shard, *number));
+        may_go_on.then(|| (domain.clone(), row.from.clone()))
+    }
+
+    /// Announces a slice of things. `next` is where the following one begins, if there is one.
+    pub fn announce_slice_of_owners(
+        &mut self,
+        domain: &str,
+        things: Vec<ThingAccess>,
+        next: Option<Bytes>,
+        io: &mut Io<'_>,
+    ) {
+        let mut transaction = Transaction::of_shard();
+        if !things.is_empty() {
+            let effect = OwnersEffect {
+                things,
+                ..OwnersEffect::default()
+            };
+            self.announce_owners(&mut transaction, effect, io);
+            let last = self.all_shards().map(|shard| (shard, self.last_durable(shard, io)));
+            self.sharing.awaited = last.collect();
+        }
+        let row = SharingRow {
+            is_done: next.is_none(),
+            from: next.unwrap_or_default(),
+        };
+        self.note_owners(&mut transaction, domain, row);
+        self.finish(transaction, io);
+    }
+
+    /// Sends changes of this shard's things to all shards.
+    pub fn announce_owners(&mut self, transaction: &mut Transaction, effect: OwnersEffect, io: &mut Io<'_>) {
+        for access in &effect.things {
+            match access.owner.is_empty() {
+                true => transaction.delete(announced_key(&access.thing)),
+                false => transaction.put(announced_key(&access.thing), access),
+            }
+        }
+        let effect = Durable::Owners(Arc::new(effect));
+        let row = effect.encode();
+        for shard in self.all_shards() {
+            self.enqueue_durable(transaction, shard, effect.clone(), row.clone(), io);
+        }
+    }
+
+    /// Takes the changes that a shard has announced.
+    pub(crate) fn owners_arrive(&mut self, transaction: &mut Transaction, effect: &OwnersEffect, io: &Io<'_>) {
+        self.sharing.changes += 1;
+        let (now, slot) = (self.stamp(io).0, self.own_slot());
+        let before = self.rows(io);
+        let mut rows = EvaluationRows::new(&before);
+        for access in &effect.things {
+            if access.copy_into(&mut rows, slot, now, effect.are_taken_over).is_err() {
+                // The former copy must not go on giving rights.
+                rows.delete(Kept::Copy.key(slot, &access.thing));
+            }
+        }
+        transaction.writes.extend(rows.into_last_writes());
+        for held in &effect.holders {
+            self.copy_roles(transaction, held, io);
+        }
+    }
+
+    /// Ends the rights to a removed account as a thing, and all that it has or has given as an owner or a caller. The shards
+    /// of its things announce the same later, one by one.
+    pub(crate) fn forget_owner(&mut self, transaction: &mut Transaction, account: &BareJid, io: &Io<'_>) {
+        let [copy, named] = [Kept::Copy, Kept::Named].map(|kept| kept.key(self.own_slot(), account.as_str()));
+        let [has_copy, is_named] = [&copy, &named].map(|key| !matches!(self.rows(io).row(key), Ok(None)));
+        if has_copy {
+            let without_owner = ThingAccess {
+                thing: account.to_string(),
+                ..ThingAccess::default()
+            };
+            self.owners_arrive(transaction, &of_one(without_owner), io);
+        }
+        let without_roles = HeldRoles {
+            account: account.to_string(),
+            ..HeldRoles::default()
+        };
+        self.copy_roles(transaction, &without_roles, io);
+        if is_named {
+            self.sharing.changes += 1;
+            transaction.delete(named);
+        }
+    }
+
+    /// Makes this shard's copy of what a backup has in a thing's slot. `None`: the row is damaged.
+    pub(crate) fn restore_owner(&mut self, value: &Value, io: &mut Io<'_>) -> Option<()> {
+        let access = ThingAccess::decode(value.clone()).ok()?;
+        // A batch of its own, since the next thing may have the same owner.
+        let mut transaction = Transaction::of_shard();
+        if self.config.shard_of(&access.thing) == self.id {
+            transaction.put(announced_key(&access.thing), &access);
+        }
+        self.owners_arrive(&mut transaction, &of_one(access), io);
+        self.finish(transaction, io);
+        Some(())
+    }
+
+    /// Sends an iq result durably, once all shards have done this one's effects so far. It waits in a row, because its
+    /// request was accepted long before and nobody would repeat that.
+    pub fn send_result_when_known(&mut self, transaction: &mut Transaction, result: &Stanza, io: &Io<'_>) {
+        let stamp = self.stamp(io).0;
+        let key = shard_key(Table::HeldResult, self.own_slot(), &stamp.to_be_bytes());
+        transaction.put_bytes(key.clone(), result.encode());
+        self.hold_result(transaction, key, io);
+    }
+
+    /// Has the results of a former term wait again.
+    pub(crate) fn hold_results_again(&mut self, io: &mut Io<'_>) {
+        let mut transaction = Transaction::of_shard();
+        let prefix = shard_key(Table::HeldResult, self.own_slot(), &[]);
+        let read = for_each_row(io.rows, &prefix, |key, _| {
+            self.hold_result(&mut transaction, key.clone(), io);
+            Some(())
+        });
+        if let Err(error) = read {
+            tracing::error!(%error, "held results cannot be read");
+        }
+        self.finish(transaction, io);
+    }
+
+    /// Sends a held result, or an error in its place if it `is_late`.
+    pub(crate) fn release_result(&mut self, key: Key, is_late: bool, io: &mut Io<'_>) {
+        let held = self.rows(io).row(&key).ok().flatten();
+        let result = held.and_then(|row| Stanza::decode(row).ok());
+        let error_for = |result: Stanza| {
+            let request = Stanza::iq(IqType::Set, result.id.as_deref()?, None);
+            let request = request.with_from(result.to.clone()?).with_to(result.from.clone()?);
+            request.error(&unconfirmed())
+        };
+        let mut transaction = Transaction::of_shard();
+        transaction.delete(key);
+        if let Some(answer) = if is_late { result.and_then(error_for) } else { result } {
+            self.durably(&mut transaction, Arc::new(answer), io);
+        }
+        self.finish(transaction, io);
+    }
+
+    fn hold_result(&self, transaction: &mut Transaction, key: Key, io: &Io<'_>) {
+        let [answer, late] = [false, true].map(|is_late| Effect::ReleaseResult(key.clone(), is_late));
+        self.answer_after_all_effects(transaction, answer, late, io);
+    }
+
+    fn note_owners(&mut self, transaction: &mut Transaction, domain: &str, row: SharingRow) {
+        transaction.put(Kept::Sharing.key(self.own_slot(), domain), &row);
+        self.sharing.domains.insert(domain.to_owned(), row);
+    }
+}
+
+fn of_one(access: ThingAccess) -> OwnersEffect {
+    OwnersEffect {
+        things: vec![access],
+        ..OwnersEffect::default()
+    }
+}
+
+impl Engine {
+    fn all_shards(&self) -> impl Iterator<Item = ShardId> + use<> {
+        (0..self.config.map.shards()).map(ShardId)
+    }
+}

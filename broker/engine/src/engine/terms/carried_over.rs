@@ -1,0 +1,301 @@
+//! Deliveries in flight across terms: they are carried over when a shard starts over, on this replica or another.
+//!
+//! A message that an edge on another node has confirmed is safe because it has two copies, at that edge and in the
+//! shard (docs/reference/design.md §4.2). Neither side may drop its copy alone. A shard that begins another round of its term
+//! therefore keeps its deliveries in flight until each edge has attached. A replica that becomes a follower keeps them
+//! until the next leader reports them safe. It sends them to that leader during the catch-up, in time for the sessions
+//! whose edge does not attach. Deliveries that an edge or a former leader still holds for a session that has ended
+//! meanwhile are treated as undelivered.
+//!
+//! The sessions are kept equally long: rows do not record a device's progress, and an edge that dies before it has
+//! attached cannot report it ([`former_leader`](super::former_leader)).
+
+use std::collections::{BTreeMap, HashMap};
+
+use crate::engine::lifecycle::endings::{Ending, Subject};
+use crate::engine::session::{Queued, Session};
+use crate::engine::{BatchNo, Engine, Hooks, Io, Role, Router, SessionIndex, Sessions, Transaction};
+use crate::failure_domains::FailureDomains;
+use crate::link::{Attachment, Delivery, EdgeId, Knowledge, NodeId, Origin, SessionId, Term, ToReplica, UnderWay};
+use heronry_xmpp::jid::FullJid;
+
+/// Approximate bytes of stanzas in one part of a report to a successor.
+const PART_BYTES: usize = 128 << 10;
+
+/// The deliveries in flight of earlier rounds and terms, by session.
+#[derive(Debug, Default)]
+pub(crate) struct CarriedOver {
+    under_way: BTreeMap<SessionId, Vec<Delivery>>,
+    /// Once this batch is committed, the deliveries of all unattached sessions are in rows.
+    until: Option<BatchNo>,
+    /// The next leader and its term, as far as this replica knows.
+    successor: Option<(EdgeId, Term)>,
+    /// Sessions that ended or were lost at the beginning of this term because their edge did not attach. A former
+    /// leader may still report deliveries for them.
+    lost: HashMap<SessionId, FullJid>,
+    /// The sessions of the last round in which this replica led, as they were at its end.
+    sessions: Sessions,
+    /// The term of that round.
+    led: Term,
+    /// A node that may have led since, with its view. Only the sessions that were exposed there can be unchanged.
+    interim: Option<(NodeId, FailureDomains)>,
+    /// The deliveries in flight of those sessions whose detachment was not yet committed.
+    detaching: HashMap<SessionId, Vec<Queued>>,
+}
+
+impl CarriedOver {
+    /// Keeps the deliveries in flight of a finished round, and its sessions if this replica `led` in that term. Deliveries of
+    /// earlier rounds stay if no edge has attached their session since. `uncommitted` are the deliveries of sessions
+    /// whose detachment or end was not committed, so that their rows are missing.
+    pub(crate) fn keep<'s>(
+        &mut self,
+        sessions: Sessions,
+        led: Option<Term>,
+        uncommitted: impl DoubleEndedIterator<Item = (SessionId, &'s [Queued])>,
+    ) {
+        self.until = None;
+        self.lost.clear();
+        for (_, session) in sessions.iter().filter(|(_, session)| !session.is_unattached()) {
+            let under_way = safe_without_row(session.outbound.unreleased());
+            if under_way.is_empty() {
+                self.under_way.remove(&session.id);
+            } else {
+                self.under_way.insert(session.id, under_way);
+            }
+        }
+        if let Some(led) = led {
+            (self.sessions, self.led, self.interim) = (sessions, led, None);
+            self.detaching.clear();
+        }
+        for (session, earlier) in uncommitted.rev() {
+            let safe = safe_without_row(earlier.iter());
+            if !safe.is_empty() {
+                self.under_way.entry(session).or_default().splice(0..0, safe);
+            }
+            let detaching = self.detaching.entry(session).or_default();
+            detaching.splice(0..0, earlier.iter().cloned());
+        }
+    }
+
+    /// The state of a resumable session at that edge, as this replica knew it when it led.
+    pub(crate) fn attachment(&self, session: SessionId, edge: EdgeId) -> Option<Attachment> {
+        let session = self.sessions.get(self.sessions.find(session)?)?;
+        if session.edge != edge || !session.is_resumable() || session.is_unattached() {
+            return None;
+        }
+        if (self.interim.as_ref()).is_some_and(|(node, view)| edge.node != *node && !view.is_close(edge.node)) {
+            return None;
+        }
+        let unreleased: Vec<&Queued> = match self.detaching.get(&session.id) {
+            Some(detaching) if !session.is_attached() => detaching.iter().collect(),
+            _ => session.outbound.unreleased().collect(),
+        };
+        Some(session.attachment(unreleased))
+    }
+
+    /// Whether a session had deliveries in flight that are in no row.
+    pub(crate) fn has_under_way(&self, session: SessionId) -> bool {
+        self.under_way.contains_key(&session)
+    }
+
+    /// How this replica knows those sessions.
+    pub(crate) fn knowledge(&self) -> Knowledge {
+        Knowledge {
+            term: self.led,
+            is_copy: false,
+        }
+    }
+
+    /// The last replica that is known to have begun to lead after that term.
+    pub(crate) fn successor_after(&self, term: Term) -> Option<NodeId> {
+        let (replica, successor) = self.successor?;
+        (successor > term).then_some(replica.node)
+    }
+
+    fn forget_sessions(&mut self) {
+        self.interim = None;
+        self.sessions = Sessions::default();
+        self.detaching = HashMap::new();
+    }
+
+    /// Adds a former leader's deliveries in flight to a session.
+    pub(crate) fn add(&mut self, UnderWay { session, deliveries }: UnderWay) {
+        let under_way = self.under_way.entry(session).or_default();
+        under_way.extend(deliveries);
+        under_way.sort_by_key(|delivery| delivery.at);
+        under_way.dedup_by_key(|delivery| delivery.at);
+    }
+
+    /// Batches up to this one are committed.
+    pub(crate) fn committed(&mut self, no: BatchNo) {
+        if self.until.is_some_and(|until| until <= no) {
+            self.forget();
+        }
+    }
+
+    /// Drops everything, once all deliveries are safe elsewhere.
+    pub(crate) fn forget(&mut self) {
+        self.until = None;
+        self.under_way = BTreeMap::new();
+        self.forget_sessions();
+    }
+}
+
+/// The deliveries whose only copies are at an edge and in this shard's memory.
+fn safe_without_row<'q>(under_way: impl Iterator<Item = &'q Queued>) -> Vec<Delivery> {
+    let safe = under_way.filter(|queued| queued.is_safe_without_row());
+    safe.map(|queued| queued.delivery.clone()).collect()
+}
+
+impl Engine {
+    /// Another replica may have led, and then has newer state. Sessions that were exposed there have seen nothing without
+    /// a copy, so they stay. The next leader decides by [the holder's row](crate::engine::copies::HolderRow) whether they count.
+    pub(crate) fn outdate_sessions(&mut self, successor: NodeId) {
+        match &self.carried_over.interim {
+            None if self.may_copy() && self.carried_over.sessions.len() > 0 => {
+                self.carried_over.interim = Some((successor, self.failure_domains.seen_from(successor)));
+            }
+            Some((known, _)) if *known == successor => {}
+            _ => self.carried_over.forget_sessions(),
+        }
+    }
+
+    /// Gives a session whose edge is gone its deliveries from earlier rounds, so that its end handles them.
+    pub(crate) fn restore_carried_over(&mut self, index: SessionIndex) {
+        let Some(session) = self.sessions.get_mut(index) else {
+            return;
+        };
+        let under_way = self.carried_over.under_way.get(&session.id);
+        for delivery in under_way.into_iter().flatten() {
+            session.outbound.restore(delivery.clone());
+        }
+        if !self.alone {
+            self.carried_over.lost.insert(session.id, session.full.clone());
+        }
+    }
+}
+
+impl<H: Hooks> Router<'_, H> {
+    /// Keeps the carried-over state only until the batches that handle the unattached sessions are committed.
+    pub(crate) fn keep_until_committed(&mut self) {
+        let until = self.engine.pipeline.waits_for(None);
+        self.engine.carried_over.until = Some(until);
+        if self.engine.pipeline.is_committed(until) {
+            self.engine.carried_over.committed(until);
+        }
+    }
+
+    /// Another replica begins to lead in `term`.
+    pub(crate) fn succeeded_by(&mut self, replica: EdgeId, term: Term, io: &mut Io<'_>) {
+        if term > self.engine.term && self.engine.carried_over.successor.is_none_or(|(_, known)| known < term) {
+            let former = self.engine.carried_over.successor.replace((replica, term));
+            if let Some((former, _)) =
+                former.filter(|(_, former)| *former > self.engine.term && former.term < term.term)
+            {
+                self.engine.outdate_sessions(former.node);
+            }
+            self.report_to_successor(io);
+        }
+    }
+
+    /// Reports the deliveries in flight to the next leader, once this replica follows.
+    pub(crate) fn report_to_successor(&mut self, io: &mut Io<'_>) {
+        let carried_over = &self.engine.carried_over;
+        let successor = carried_over.successor.filter(|(_, term)| *term > self.engine.term);
+        let has_state = !carried_over.under_way.is_empty() || carried_over.sessions.len() > 0;
+        let Some((to, term)) = successor.filter(|_| self.engine.is_following() && has_state) else {
+            return;
+        };
+        let mut send = |sessions, last| io.send_to_replica(Some(to), term, ToReplica::UnderWay { sessions, last });
+        let (mut part, mut bytes) = (Vec::new(), 0);
+        for (session, deliveries) in &carried_over.under_way {
+            bytes += deliveries.iter().map(|delivery| delivery.stanza.size()).sum::<usize>();
+            part.push(UnderWay {
+                session: *session,
+                deliveries: deliveries.clone(),
+            });
+            if bytes >= PART_BYTES {
+                bytes = 0;
+                send(std::mem::take(&mut part), false);
+            }
+        }
+        send(part, true);
+    }
+
+    /// Takes a former leader's deliveries in flight. While edges attach, they are kept for the sessions that no edge
+    /// attaches. Afterwards they apply to the sessions that have ended or were lost without them.
+    pub(crate) fn inherit(&mut self, former: EdgeId, sessions: Vec<UnderWay>, last: bool, io: &mut Io<'_>) {
+        match &mut self.engine.role {
+            Role::Following | Role::Loading | Role::Sealed => return,
+            Role::CatchingUp(catching_up) => {
+                sessions
+                    .into_iter()
+                    .for_each(|under_way| self.engine.carried_over.add(under_way));
+                if last {
+                    catching_up.reported_by(former);
+                }
+                return;
+            }
+            Role::Leading => {}
+        }
+        for UnderWay { session, deliveries } in sessions {
+            self.end_now(&Subject::Session(session), io);
+            let Some(full) = self.engine.carried_over.lost.remove(&session) else {
+                continue;
+            };
+            match self.engine.sessions.find(session) {
+                Some(index) if self.engine.sessions.get(index).is_some_and(Session::is_lost) => {
+                    self.add_under_way(index, &deliveries, io);
+                }
+                // The attachment that recovered the session included these deliveries.
+                Some(_) => {}
+                None => self.left_at_edge(&full, deliveries, io),
+            }
+        }
+        if last {
+            self.report_safe(former, io);
+        }
+    }
+
+    /// Lets a former leader drop its deliveries in flight, once the endings that wait and all resulting writes are committed.
+    pub(crate) fn report_safe(&mut self, former: EdgeId, io: &mut Io<'_>) {
+        self.end_in_slices([(Subject::FormerLeader(former), Ending::Safe(former))], io);
+    }
+
+    /// Takes stanzas that an edge still holds for a session that has ended without it. They are treated as undelivered,
+    /// unless they are noted as executed, or their sender has repeated them to a later session.
+    pub(crate) fn left_at_edge(&mut self, full: &FullJid, unreleased: Vec<Delivery>, io: &mut Io<'_>) {
+        let account = full.bare();
+        let sessions = &self.engine.sessions;
+        let is_repeated = |origin| {
+            let mut others = sessions.of_account(account.as_str()).iter();
+            others.any(|index| sessions.is(*index, |session| session.has_had(origin)))
+        };
+        let unattended: Vec<Delivery> = unreleased
+            .into_iter()
+            .filter(|delivery| !is_repeated(delivery.origin))
+            .filter(|delivery| match delivery.origin {
+                Origin::Frame { session, frame } => self.engine.executed(&account, session, frame, io).is_none(),
+                // An answer is only for the ended session, a stanza with a row is delivered from that row, and a
+                // notification with a serial is never stored.
+                Origin::Answer { .. } | Origin::Stored { .. } | Origin::Notification(_) | Origin::None => false,
+            })
+            .collect();
+        if unattended.is_empty() {
+            return;
+        }
+        let mut transaction = Transaction::of(&account);
+        let origins = unattended.iter().map(|delivery| delivery.origin);
+        self.engine.note_delivered(&mut transaction, &account, origins, io);
+        let mut stored = false;
+        for delivery in &unattended {
+            stored |= self
+                .engine
+                .undelivered(&mut transaction, &account, &delivery.stanza, delivery.at, io);
+        }
+        if stored {
+            self.engine.offer_stored(&mut transaction, &account);
+        }
+        self.finish(transaction, io);
+    }
+}
