@@ -8,7 +8,7 @@
 //! level 7 on, splits shards from level 15 on and names machines from level 30 on.
 
 /// The highest level that this program knows.
-pub const HIGHEST: u32 = 30;
+pub const HIGHEST: u32 = 31;
 
 // Level 2
 
@@ -298,3 +298,8 @@ pub const LATE_DISCONNECTS: u32 = 30;
 pub const TRIED_IMPORTS: u32 = 30;
 /// The question which unclaimed things have some labels.
 pub const UNIQUE_LABELS: u32 = 30;
+
+// Level 31
+
+/// After a failover, idle connections stay silent until they act or their leader asks for them.
+pub const LAZY_ATTACHMENT: u32 = 31;

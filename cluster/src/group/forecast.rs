@@ -1,5 +1,5 @@
 //! Forecasts: the rows that a follower would lead with. An elected replica commits its whole log, so it knows them while
-//! it still waits for the lease of a silent leader to end (docs/decisions/0059-loading-ahead.md).
+//! it still waits for the lease of a silent leader to end (docs/decisions/0059-waking.md).
 
 use heronry_storage::Batch;
 use openraft::EntryPayload;

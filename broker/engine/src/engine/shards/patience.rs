@@ -1,4 +1,4 @@
-//! Patience: how long a shard waits for another one (`docs/decisions/0059-loading-ahead.md`).
+//! Patience: how long a shard waits for another one (`docs/decisions/0059-waking.md`).
 //!
 //! `forward_timeout` is meant for a shard that nobody leads. A new leader that is slow to take over says so, and messages
 //! wait longer for a while. All waits grow together, so they still end in the order in which they began. A shard that reports

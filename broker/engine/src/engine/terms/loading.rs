@@ -1,4 +1,4 @@
-//! Loading: a shard reads its rows into memory before it leads (`docs/decisions/0059-loading-ahead.md`).
+//! Loading: a shard reads its rows into memory before it leads (`docs/decisions/0059-waking.md`).
 //!
 //! The tables that grow with the devices are read in slices. A follower that is about to be elected loads *ahead*, from the
 //! rows as the entries in its log will leave them.
