@@ -215,7 +215,10 @@ pub trait Clients {
     /// When the rows cannot be read.
     fn load(&mut self, io: &Io<'_>) -> Result<(), RowsError>;
 
-    /// Takes a route or a row of a session afterwards. For the first row of a queue it returns a key beyond the last one.
+    /// The tables that have to be read before the shard leads. To be called after [`Self::load`].
+    fn tables_ahead(&self) -> TablesAhead;
+
+    /// Takes a row of one of those tables. For the first row of a queue it returns a key beyond the last one.
     ///
     /// # Errors
     /// When the row is damaged, or another cannot be read.
@@ -298,6 +301,15 @@ pub trait Clients {
 
     /// Answers [`Inspect::Client`] and [`Inspect::Subscribers`].
     fn inspect(&self, question: &Inspect, io: &Io<'_>) -> Findings;
+}
+
+/// The tables that [`Clients::load_row`] wants, in this order.
+#[derive(Debug, Default)]
+pub struct TablesAhead {
+    /// Those in the shard's own slot.
+    pub own: Vec<Table>,
+    /// Those that are then read in each slot of accounts.
+    pub of_slots: Vec<Table>,
 }
 
 /// What [`Clients::deliver_at_once`] has done with an effect.

@@ -4,7 +4,7 @@ use super::Whom;
 use super::lines::{Work, delivery_in};
 use crate::{MqttService, Task};
 use heronry_broker_engine::engine::endings::Ending;
-use heronry_broker_engine::engine::hooks::{AtOnce, Cause, Clients};
+use heronry_broker_engine::engine::hooks::{AtOnce, Cause, Clients, TablesAhead};
 use heronry_broker_engine::engine::session::Receipt;
 use heronry_broker_engine::engine::sweeps::Sweep;
 use heronry_broker_engine::engine::{Findings, Inspect, Io, Loss, Transaction};
@@ -21,6 +21,18 @@ use heronry_xmpp::stanza::Stanza;
 impl Clients for MqttService<'_> {
     fn load(&mut self, io: &Io<'_>) -> Result<(), RowsError> {
         self.load_mqtt(io)
+    }
+
+    fn tables_ahead(&self) -> TablesAhead {
+        TablesAhead {
+            own: vec![Table::MqttRoute],
+            of_slots: vec![
+                Table::MqttMember,
+                Table::MqttSession,
+                Table::MqttSubscription,
+                Table::MqttQueue,
+            ],
+        }
     }
 
     fn load_row(&mut self, table: Table, row: (&Key, &Value), io: &Io<'_>) -> Result<Option<Key>, RowsError> {

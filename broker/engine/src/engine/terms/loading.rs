@@ -11,7 +11,7 @@ use prost::Message;
 use crate::engine::account::avatar;
 use crate::engine::account::stored::{StoredCountRow, stored_count_key};
 use crate::engine::account::uses::Uses;
-use crate::engine::hooks::Clients;
+use crate::engine::hooks::{Clients, TablesAhead};
 use crate::engine::session::{Session, SessionRow};
 use crate::engine::{Engine, Hooks, Io, Overload, Role, Router};
 use crate::identity::SessionIdentity;
@@ -27,17 +27,6 @@ const SLICE: usize = 2048;
 /// The rows of one scan.
 const PAGE: usize = 256;
 
-/// The tables that are read in each slot, in this order.
-const TABLES: [Table; 7] = [
-    Table::MqttMember,
-    Table::MqttSession,
-    Table::MqttSubscription,
-    Table::MqttQueue,
-    Table::Session,
-    Table::Queue,
-    Table::Unavailable,
-];
-
 /// How far a shard has come.
 #[derive(Debug)]
 pub(crate) struct Loading {
@@ -45,6 +34,8 @@ pub(crate) struct Loading {
     expected: Overlay,
     /// The tables to read before the next slot, the last one first, each with the key at which it goes on.
     tables: Vec<(Table, Vec<u8>)>,
+    /// The tables that are read in each slot, in this order.
+    of_slots: Vec<Table>,
     slots: Range<u16>,
     loaded: Loaded,
 }
@@ -183,9 +174,13 @@ impl<H: Hooks> Router<'_, H> {
         if !self.engine.split.is_sealed() {
             self.engine.read_federation_queues(io)?;
             self.clients().load(io)?;
+            let TablesAhead { own, mut of_slots } = self.clients().tables_ahead();
+            of_slots.extend([Table::Session, Table::Queue, Table::Unavailable]);
+            let own_slot = self.engine.own_slot().number();
             self.engine.loading = Some(Box::new(Loading {
                 expected,
-                tables: vec![start_of(self.engine.own_slot().number(), Table::MqttRoute)],
+                tables: own.into_iter().rev().map(|table| start_of(own_slot, table)).collect(),
+                of_slots,
                 slots: self.engine.config.map.slots_of(self.engine.id),
                 loaded: Loaded::default(),
             }));
@@ -210,7 +205,7 @@ impl<H: Hooks> Router<'_, H> {
                 if !io.rows.scan(&slot.to_be_bytes(), &slot.to_be_bytes(), 1)?.is_empty() {
                     loading
                         .tables
-                        .extend(TABLES.iter().rev().map(|table| start_of(slot, *table)));
+                        .extend(loading.of_slots.iter().rev().map(|table| start_of(slot, *table)));
                 }
                 continue;
             };
