@@ -66,6 +66,13 @@ pub struct Log {
     pub by_token: u32,
 }
 
+impl Log {
+    /// How many messages have come.
+    pub fn messages(&self) -> usize {
+        self.received.len()
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Received {
     pub(super) id: String,
@@ -160,7 +167,8 @@ fn password() -> Password {
 }
 
 impl Device {
-    pub(super) fn new(jid: &str, manages: bool, script: Vec<Act>) -> Self {
+    /// A device at a full JID that follows a script, and `manages` its stream (XEP-0198) or not.
+    pub fn new(jid: &str, manages: bool, script: Vec<Act>) -> Self {
         let jid = Jid::parse(jid).expect("a proper address");
         Self {
             account: jid.to_bare(),

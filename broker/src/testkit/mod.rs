@@ -32,4 +32,4 @@ pub use heronry_broker_engine::testkit::{Disk, Seed, written_rules};
 pub use lone::Lone;
 pub use step::{STEP_READ_MAX, STEP_WORK_MAX, take_step};
 pub use verdict::Leniency;
-pub use world::{Client, Fault, Stall, Topology, World};
+pub use world::{Client, Fault, Stall, Topology, Work, World};

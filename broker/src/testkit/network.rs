@@ -43,6 +43,8 @@ pub(super) struct Network {
     /// Each parcel has its number among all.
     links: BTreeMap<(Party, Party), VecDeque<(u64, Parcel)>>,
     sent: u64,
+    /// How many parcels were neither from a device nor for one.
+    pub(super) between_nodes: usize,
     /// A shard gets the parcels of all shards in the order in which they were sent, as within one process.
     pub(super) has_one_inbox: bool,
 }
@@ -50,6 +52,7 @@ pub(super) struct Network {
 impl Network {
     pub(super) fn send(&mut self, from: Party, to: Party, parcel: Parcel) {
         self.sent += 1;
+        self.between_nodes += usize::from(!matches!((from, to), (Party::Device(_), _) | (_, Party::Device(_))));
         self.links.entry((from, to)).or_default().push_back((self.sent, parcel));
     }
 

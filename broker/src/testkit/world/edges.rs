@@ -153,6 +153,7 @@ impl World {
             return;
         };
         let (mut bytes, mut out) = (Vec::new(), Vec::new());
+        self.connection_steps += 1;
         let mut io = edge::Io {
             shards: edge,
             elapsed: self.elapsed,
@@ -423,6 +424,7 @@ impl World {
         let edge = self.edges.iter().flatten().find(|edge| {
             edge.connections
                 .values()
+                .rev()
                 .any(|socket| socket.peer == Some((device, number)))
         });
         let Some(id) = edge.map(|edge| edge.id) else { return };
@@ -444,7 +446,7 @@ impl World {
         let socket = host
             .connections
             .iter()
-            .find(|(_, socket)| socket.peer == Some((device, number)));
+            .rfind(|(_, socket)| socket.peer == Some((device, number)));
         socket.map(|(conn, _)| (place, *conn))
     }
 }

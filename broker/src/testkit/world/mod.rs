@@ -3,6 +3,7 @@
 mod cut_off;
 mod edges;
 mod faults;
+mod idle;
 mod mqtt;
 mod replicas;
 mod shards;
@@ -15,6 +16,7 @@ use std::time::Duration;
 
 use self::edges::EdgeHost;
 pub use self::faults::Fault;
+pub use self::idle::Work;
 pub use self::mqtt::{Client, Stall};
 use self::shards::Host;
 use self::split::Coordinator;
@@ -84,6 +86,9 @@ pub struct World {
     processes: u64,
     dead: BTreeSet<EdgeId>,
     steps: usize,
+    /// By the steps of shards.
+    rows_read: usize,
+    connection_steps: usize,
     /// How many batches shards have proposed.
     pub batches: usize,
     /// What came of operators' requests.
@@ -181,6 +186,8 @@ impl World {
             processes: 0,
             dead: BTreeSet::new(),
             steps: 0,
+            rows_read: 0,
+            connection_steps: 0,
             batches: 0,
             administered: Vec::new(),
             incidents: Vec::new(),
@@ -485,6 +492,7 @@ impl World {
                 }
                 self.with_connection(place, conn, |connection, io| connection.closed(io));
             }
+            ((_, Party::Device(idle::IDLE)), _) => {}
             ((_, Party::Device(device @ mqtt::FIRST_CLIENT..)), parcel) => {
                 self.mqtt_arrives(device - mqtt::FIRST_CLIENT, parcel);
             }

@@ -192,7 +192,7 @@ impl World {
             random: &mut self.seed,
             out: &mut out,
         };
-        step::take_step(shard, &mut io, step);
+        self.rows_read += step::take_step(shard, &mut io, step);
         if shard.is_traced() {
             shard.trace_outputs(io.out, io.now, io.elapsed);
         }
