@@ -3,7 +3,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 .PHONY: help setup rocksdb build build-quick build-quick-load build-incremental pgo package dist release release-tag run cluster cluster-demo bikes pipeline disaster docs book clean
-.PHONY: bench million outages soak scale-out console-at-scale simulate control-plane fuzz instructions deny check lint lint-packages clippy rustdoc
+.PHONY: bench million failover outages soak scale-out console-at-scale simulate control-plane fuzz instructions deny check lint lint-packages clippy rustdoc
 .PHONY: test phases test-rust test-packages test-clients test-build test-built test-doc test-licences test-quick
 .PHONY: test-operations test-operations-tools test-operations-built
 .PHONY: verify test-long test-measuring test-semver test-api test-fleet test-zigbee2mqtt test-upgrade test-kubernetes test-install test-shipped test-examples test-first-run
@@ -35,6 +35,7 @@ help:
 	@echo 'make pgo      record the execution profile by which make build optimizes (make build PGO=no does without)'
 	@echo 'make bench    costs of a node and a cluster, beside mosquitto and RabbitMQ; 15 minutes (ARGS="--only cluster" for one table)'
 	@echo 'make million  a million devices report into a stream while a core is killed; with an HTML report (SESSIONS=50000 for fewer)'
+	@echo 'make failover a killed core, a start and the memory of a core, with few idle sessions and with millions (ARGS="--only kill" for one row)'
 	@echo 'make outages  up to 100 000 devices while nodes are starved, paused and killed, beside the last release (OLD=PATH names its program, or none)'
 	@echo 'make soak     three nodes and 10 000 devices for two hours, with a fault every few minutes (ARGS="--minutes 20" for less)'
 	@echo 'make scale-out  a cluster grows from 3 to 12 cores: how evenly they share the load, and what they would carry'
@@ -131,7 +132,7 @@ bikes:
 
 # These measure what `make build` leaves, or the two programs in BIN=DIRECTORY.
 MEASURED = --bin $(SHIPPED) $(ARGS)
-bench million outages soak scale-out console-at-scale: $(if $(BIN),,build)
+bench million failover outages soak scale-out console-at-scale: $(if $(BIN),,build)
 
 bench:
 	@command -v mosquitto >/dev/null || tools/install-servers.sh mosquitto
@@ -139,6 +140,9 @@ bench:
 
 million:
 	@exec loadtest/compare/million.py $(if $(SESSIONS),--sessions $(SESSIONS)) $(MEASURED)
+
+failover:
+	@exec loadtest/compare/failover.py $(MEASURED)
 
 outages:
 	@old=$(if $(OLD),$(filter-out none,$(OLD)),$$(tools/released.sh release)); \
@@ -266,7 +270,7 @@ test-operations-tools:
 	@tools/chart/setup.sh >/dev/null
 	@tools/debian-base.sh bookworm >/dev/null
 
-# Small runs of bench, million, outages, scale-out and pipeline. They mostly wait, so two run at a time.
+# Small runs of bench, million, failover, outages, scale-out and pipeline. They mostly wait, so two run at a time.
 test-measuring:
 	@command -v mosquitto >/dev/null || tools/install-servers.sh mosquitto
 	@tools/link-binaries.sh debug heronry heronry-loadtest

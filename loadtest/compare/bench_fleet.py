@@ -1,14 +1,12 @@
 """The tables `fleet` and `failover` of bench.py: three nodes under the load of real devices, and the death of one."""
 
-import math
-import time
-from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import bench_cluster
 import command
+import failover_fleet
 import runs
 from bench_cluster import REPLICAS
 from bench_tables import FAILED, Target, cell, latency
@@ -22,10 +20,6 @@ if TYPE_CHECKING:
 # Messages a second; 0 stands for all that the cluster carries.
 RATES = 400, 1500, 0
 COST_TARGET, WAIT_TARGET = Target(0.6), Target(1.5)
-# An edge has other files open than its devices' sockets.
-PER_EDGE = 18_000
-# The pairs that talk while a core is killed, their messages a second, and the seconds before and after the kill.
-PROBES, PROBE_RATE, BEFORE_KILL, AFTER_KILL = 100, 200, 2, 8
 
 
 def messages(bench: "Bench", cluster: Cluster, rate: int) -> dict[str, Any]:
@@ -76,29 +70,8 @@ def messages_table(bench: "Bench") -> str:
 
 
 def failover(bench: "Bench", program: Path, settings: dict[str, str]) -> dict[str, Any]:
-    devices, launcher = bench.size.devices, [bench.programs / "heronry-loadtest"]
-    parts = math.ceil(devices / PER_EDGE)
-    with Cluster(program, edges=range(REPLICAS + 1, REPLICAS + parts + 1), settings=settings, mqtt=True) as cluster, ExitStack() as running:
-        running.callback(cluster.kill)
-        cluster.start()
-        cluster.create_accounts(devices + 2 * PROBES, command.PASSWORD)
-        cores, edges = cluster.of(cluster.cores), cluster.of(cluster.edges)
-        keep_nothing(program, cluster.directory, cores[0].flags)
-        before = runs.Usage.now(cores, edges)
-        for part, edge in enumerate(edges):
-            group = {"count": devices, "session": "persistent", "keep_alive": "1h", "subscribe": {"topic": "c/u{n}/#"}}
-            scenario = {"name": "devices", "servers": {"edge": runs.server([edge])}, "groups": {"devices": group}}
-            running.enter_context(runs.Run(launcher, cluster.directory / f"devices-{part}", scenario, f"--part={part}/{parts}")).wait("hold")
-        login = runs.Usage.now(cores, edges).less(before).cost(devices)
-        victim = cluster.nodes[cluster.leaders()[0].get(0) or 1]
-        probes = runs.pairs(edges, PROBES, PROBE_RATE, 1, BEFORE_KILL + AFTER_KILL, first=devices)
-        run = running.enter_context(runs.Run(launcher, cluster.directory / "probes", probes))
-        run.wait("hold")
-        run.release()
-        run.wait("measure")
-        time.sleep(BEFORE_KILL)
-        victim.kill()
-        return login | {"wait_seconds": run.outcome()["totals"]["delivery"]["max_us"] / 1e6}
+    with failover_fleet.fleet(program, bench.programs / "heronry-loadtest", bench.size.devices, ("mqtt",), settings) as fleet:
+        return fleet.login | {"wait_seconds": failover_fleet.kill(fleet)}
 
 
 def failover_table(bench: "Bench", is_judged: bool = True) -> str:

@@ -131,6 +131,10 @@ class Node:
         self.process.send_signal(signal.SIGKILL)
         self.process.wait()
 
+    def stop(self):
+        self.process.terminate()
+        self.process.wait(START_SECONDS)
+
     def cpu_seconds(self):
         fields = pathlib.Path(f"/proc/{self.process.pid}/stat").read_text().rsplit(")", 1)[1].split()
         return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
@@ -220,8 +224,8 @@ class Cluster:
             return len(leaders) == self.shards and voters and set(leaders.values()) == set(self.cores)
         until(PLACE_SECONDS, placed)
 
-    def create_accounts(self, count, password=None):
-        import_accounts(self.binary, self.directory, self.nodes[1].flags, count, password)
+    def create_accounts(self, count, password=None, first=0):
+        import_accounts(self.binary, self.directory, self.nodes[1].flags, count, password, first=first)
 
     def cpu_seconds(self):
         return {number: node.cpu_seconds() for number, node in self.nodes.items() if self.alive(number)}

@@ -364,14 +364,14 @@ def keep_nothing(binary, directory, flags, topics="#", rules=""):
     subprocess.run([str(binary), "policy", "apply", str(file), *flags], check=True, stdout=subprocess.DEVNULL)
 
 
-def import_accounts(binary, directory, flags, count, password=None, domain="localhost"):
+def import_accounts(binary, directory, flags, count, password=None, domain="localhost", first=0):
     """Makes accounts of a Heronry with the keys ejabberd makes: SCRAM-SHA-1, 4096 iterations. With one password for all they have one salt as
     well, so that nobody derives more than one key: neither this nor the generator."""
     lines = ["jid,mechanism,iterations,salt,stored_key,server_key"]
     def keys_of(n):
         return ",".join(base64.b64encode(key).decode() for key in scram_keys(n, password))
     same = keys_of(0)
-    for n in range(count):
+    for n in range(first, first + count):
         lines.append(f"u{n}@{domain},SCRAM-SHA-1,4096," + (same if password else keys_of(n)))
     file = directory / "accounts.csv"
     file.write_text("\n".join(lines) + "\n")

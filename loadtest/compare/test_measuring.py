@@ -84,6 +84,11 @@ class Runs(unittest.TestCase):
         self.assertEqual([it["failures"] for it in result["rows"][-2:]], [[], []])
         self.assertGreater(sum(result["closes"].values()), 0)
 
+    def test_failovers_starts_and_memory_each_get_their_rows(self) -> None:
+        # The ratios of such small fleets are noise, so a target may be missed.
+        self.script("failover.py --few 20 --devices 40 --million 40 --offline 100", exit_code=None)
+        self.assertEqual(len([line for line in (self.out / "failover.md").read_text().splitlines() if "≤" in line]), 7)
+
     def test_scale_out_grows_a_cluster_and_accounts_for_each_process(self) -> None:
         self.script("scale_out.py --cores 3 4 --sessions 40 --pairs 5 --rate 20 --seconds 1")
         three, four = json.loads((self.out / "scale-out.json").read_text()).values()
