@@ -84,7 +84,7 @@ impl MqttService<'_> {
         let (table, mut transaction) = (Table::of_key(key)?, Transaction::of_shard());
         // The slot of a hosted session may now be in the shard of its account.
         let key = &client_key(self.engine, table, name, rest);
-        match (table, self.mqtt.sessions.contains(name)) {
+        match (table, self.has_session(name, io)) {
             (Table::MqttSession, false) if !self.is_member(name) => {
                 let (row, now) = (SessionRow::decode(value.clone()).ok()?, self.engine.stamp(io).0);
                 if row.expiry > 0 && !row.is_ending {

@@ -72,7 +72,7 @@ fn row_of(entry: Entry) -> Option<(Position, QueueRow)> {
 impl MqttService<'_> {
     /// Sends the rows that a client's actor has read.
     pub(crate) fn backlog_arrives(&mut self, name: &str, page: Page, io: &mut Io<'_>) {
-        let client = self.mqtt.sessions.clients.get_mut(name);
+        let client = self.mqtt.sessions.clients.if_awake_mut(name);
         let Some(queue) = client.and_then(|client| client.queue.as_mut()) else {
             return;
         };

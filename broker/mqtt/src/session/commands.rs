@@ -32,7 +32,11 @@ impl Sessions {
             let Some(&(name, _, &options)) = of_client.iter().max_by_key(|(.., options)| options.qos) else {
                 continue;
             };
-            let Some(client) = self.client(name).filter(|client| client.state == State::Connected) else {
+            let Some(client) = self
+                .clients
+                .if_awake(name)
+                .filter(|client| client.state == State::Connected)
+            else {
                 continue;
             };
             if !is_private(unqualified(topic))
@@ -58,7 +62,7 @@ impl Sessions {
     /// looks again when the connection resumes.
     pub(super) fn offer_commands(&self, engine: &mut Engine, name: &str, io: &Io<'_>) {
         if self.has_commands.get()
-            && self.is(name, |client| client.subscriptions > 0)
+            && self.is(engine, name, io, |client| client.subscriptions > 0)
             && answer_filters(engine, account_of(name), io).is_some()
             && let Ok(account) = BareJid::parse(account_of(name))
         {
@@ -69,14 +73,14 @@ impl Sessions {
     /// Whether a row has to be read to tell if a client's publish answers a command.
     #[inline]
     pub(super) fn may_answer(&self, name: &str) -> bool {
-        self.has_commands.get() && !self.is(name, |client| client.known.owes_no_answer())
+        self.has_commands.get() && !self.clients.is_awake_and(name, |client| client.known.owes_no_answer())
     }
 
     /// Gives the things service an admitted publish if a command awaits its answer at that topic, and returns whether it does.
     pub(super) fn report_answer(&self, engine: &mut Engine, publish: &Publish, io: &Io<'_>) -> bool {
         let (name, message) = (&*publish.publisher, &publish.message);
         let filters = answer_filters(engine, account_of(name), io).unwrap_or_default();
-        if let Some(client) = self.client(name) {
+        if let Some(client) = self.clients.if_awake(name) {
             client.known.set_owes_no_answer(filters.is_empty());
         }
         let is_awaited = filters.iter().any(|filter| topic::matches(filter, &message.topic));

@@ -186,7 +186,12 @@ impl MqttService<'_> {
             let sentence = format!("a connection is a member of at most {MEMBERSHIPS_MAX} consumers");
             return Err(Refusal::new(RefusalKind::Limit, sentence));
         }
-        let identity = self.mqtt.sessions.client(name).map(|client| client.identity.clone());
+        let identity = self
+            .mqtt
+            .sessions
+            .clients
+            .if_awake(name)
+            .map(|client| client.identity.clone());
         let member = Party::of_client(name, &identity.unwrap_or_default()).as_subject(|subject| {
             self.queues()
                 .join(Owner::Client(Arc::from(name)), subject, consumer.clone(), io)
@@ -208,7 +213,10 @@ impl MqttService<'_> {
                 .row_or_log::<SessionRow>(&session_key(self.engine, name), io);
             let row = row.unwrap_or_default();
             if let Some(last_id) = sessions.consuming.last_ids.remove(name)
-                && let Some(client) = sessions.clients.get_mut(name).filter(|client| client.queue.is_none())
+                && let Some(client) = sessions
+                    .clients
+                    .if_awake_mut(name)
+                    .filter(|client| client.queue.is_none())
             {
                 client.last_id = last_id;
             }
@@ -256,7 +264,11 @@ impl MqttService<'_> {
             return;
         }
         let names = sessions.consuming.subscriptions.keys();
-        let connected = names.filter(|name| sessions.is(name, |client| client.state == State::Connected));
+        let connected = names.filter(|name| {
+            sessions
+                .clients
+                .is_awake_and(name, |client| client.state == State::Connected)
+        });
         for name in Vec::from_iter(connected.cloned()) {
             self.join_queues(&name, io);
         }
@@ -272,7 +284,10 @@ impl MqttService<'_> {
         if sessions.consuming.last_ids.len() >= LAST_IDS_MAX {
             sessions.consuming.last_ids.pop_first();
         }
-        let last_id = sessions.client(name).map(|client| (name.into(), client.last_id));
+        let last_id = sessions
+            .clients
+            .if_awake(name)
+            .map(|client| (name.into(), client.last_id));
         sessions.consuming.last_ids.extend(last_id);
         let parting = if has_crashed {
             Parting::Crashed
@@ -333,7 +348,7 @@ impl MqttService<'_> {
             .options
             .unwrap_or_default();
         let (identity, room) = (
-            self.mqtt.sessions.client(name)?.identity.clone(),
+            self.mqtt.sessions.clients.if_awake(name)?.identity.clone(),
             self.room_of(name, member),
         );
         self.queues().want(member, room);
@@ -350,7 +365,7 @@ impl MqttService<'_> {
         }
         let (connection, client) = (
             sessions.consuming.connections.get_mut(name)?,
-            sessions.clients.get_mut(name)?,
+            sessions.clients.if_awake_mut(name)?,
         );
         *connection.in_flight.entry(consumer).or_default() += count;
         client.window = connection.window_left();
@@ -369,7 +384,10 @@ impl MqttService<'_> {
     /// How many more records a client takes from one of its members.
     fn room_of(&self, name: &str, member: MemberId) -> u32 {
         let sessions = &self.mqtt.sessions;
-        let client = sessions.client(name).filter(|client| client.state == State::Connected);
+        let client = sessions
+            .clients
+            .if_awake(name)
+            .filter(|client| client.state == State::Connected);
         let Some((client, connection)) = client.zip(sessions.consuming.connections.get(name)) else {
             return 0;
         };
@@ -410,7 +428,7 @@ impl MqttService<'_> {
     /// resumes, and with them the records that are in flight.
     pub(super) fn records_answered(&mut self, name: &str, receipts: &Receipts, inherits: bool, io: &mut Io<'_>) {
         if inherits {
-            if !self.mqtt.sessions.is(name, |client| client.state == State::Inherited) {
+            if !self.client_is(name, io, |client| client.state == State::Inherited) {
                 return;
             }
             self.join_queues(name, io);
@@ -440,7 +458,7 @@ impl MqttService<'_> {
             }
         }
         let window = self.consuming_connection(name, io).window_left();
-        if let Some(client) = self.mqtt.sessions.clients.get_mut(name) {
+        if let Some(client) = self.mqtt.sessions.clients.if_awake_mut(name) {
             client.window = window;
         }
         self.send_queue(name, io);

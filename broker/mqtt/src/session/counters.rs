@@ -142,7 +142,7 @@ impl MqttService<'_> {
             return;
         };
         let mut sent = std::mem::take(sent);
-        if self.mqtt.sessions.connected(name).is_none() {
+        if self.mqtt.sessions.connected_if_awake(name).is_none() {
             // Its next connection gets all values.
             return;
         }
@@ -178,7 +178,7 @@ impl MqttService<'_> {
 
     fn send_counter(&mut self, permit: &ReadPermit<'_, &Message>, recipient: &Recipient) {
         let (name, message) = (permit.account(), *permit.object());
-        if let Some(client) = self.mqtt.sessions.connected(name) {
+        if let Some(client) = self.mqtt.sessions.connected_if_awake(name) {
             self.engine
                 .defer(client.notice(Notice::Deliver(recipient.gets(message).into_delivery(permit))));
         }
@@ -192,7 +192,7 @@ impl MqttService<'_> {
         let content = Content::counter(&qualified, label.as_ref());
         may_read(
             &Facts::without_rows(config),
-            &self.mqtt.sessions.client(name)?.party(name),
+            &self.mqtt.sessions.clients.if_awake(name)?.party(name),
             message,
             &content,
         )

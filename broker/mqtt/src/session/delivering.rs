@@ -143,6 +143,7 @@ impl MqttService<'_> {
         &'s self,
         deliver: &'s Deliver,
         whom: Whom<'s>,
+        io: &Io<'_>,
     ) -> Option<Vec<(&'s str, Recipient)>> {
         let (publication, sessions) = (&deliver.publication, &self.mqtt.sessions);
         let may_open = sessions.opening.is_empty()
@@ -187,7 +188,7 @@ impl MqttService<'_> {
             let is_there = |it: &Client| {
                 is_for_sessions || (it.has_connection() && !(deliver.is_command() && it.connection > publication.at))
             };
-            recipients.retain(|(client, _)| sessions.is(client, is_there));
+            recipients.retain(|(client, _)| self.client_is(client, io, is_there));
         }
         Some(recipients)
     }
@@ -257,10 +258,10 @@ impl MqttService<'_> {
         let qos = messages.first().map_or(0, |message| message.qos);
         let (mut conns, mut retrieving): (Vec<((EdgeId, Recipient), _)>, _) = (Vec::new(), Vec::new());
         let mut declined = Vec::new();
-        for (name, recipient) in self.recipients_of(deliver, whom)? {
+        for (name, recipient) in self.recipients_of(deliver, whom, io)? {
             if qos.min(recipient.qos) == 0
-                && let Some(client) = self.mqtt.sessions.clients.get(name)
-                && self.mqtt.sessions.splits.reaches(client)
+                && let Some(client) = self.mqtt.sessions.read(self.engine, name, io)
+                && self.mqtt.sessions.splits.reaches(&client)
                 // An edge recognizes only the repeats of its own connection. A command is for none that began later.
                 && (!client.may_have_had(deliver.first_sent_in) || deliver.is_command())
             {
@@ -359,7 +360,7 @@ impl MqttService<'_> {
         io: &mut Io<'_>,
     ) {
         let (done, publication) = (self.progress_of(source, io), &deliver.publication);
-        let mut recipients = self.recipients_of(&deliver, whom).unwrap_or_default();
+        let mut recipients = self.recipients_of(&deliver, whom, io).unwrap_or_default();
         recipients.sort_by_key(|(client, _)| *client);
         let has_volatile = recipients.iter().any(|(_, recipient)| recipient.qos == 0);
         let recipients = recipients.into_iter().filter(|(_, recipient)| recipient.qos > 0);
@@ -367,8 +368,12 @@ impl MqttService<'_> {
         // There is no decision about a session that has ended.
         let clients = Vec::from_iter(recipients.chunk_by(|one, other| one.0 == other.0).map(|of_client| {
             let name = &*of_client[0].0;
-            let ask = |client: &Client| client.may_get(self.engine, (name, &deliver), Asking::First, io);
-            (name, of_client, self.mqtt.sessions.client(name).map(ask))
+            let client = self.mqtt.sessions.read(self.engine, name, io);
+            (
+                name,
+                of_client,
+                client.map(|it| it.may_get(self.engine, (name, &deliver), Asking::First, io)),
+            )
         }));
         let readers = || clients.iter().filter(|(.., decision)| matches!(decision, Some(Ok(_))));
         self.make_way_for_rows(readers().map(|(name, ..)| *name), io);
@@ -390,7 +395,7 @@ impl MqttService<'_> {
                     .first_sent_in
                     .filter(|_| rows == 1 && recipient.qos.min(message.qos) == 1);
                 let needs_id = |client: &Client| client.needs_lasting_id(self.engine, &deliver);
-                let has_id = first_sent_in.is_some() && self.mqtt.sessions.is(client, needs_id);
+                let has_id = first_sent_in.is_some() && self.client_is(client, io, needs_id);
                 // An edge takes one delivery for each origin.
                 let row = QueueRow {
                     origin: origin.filter(|_| rows == 1),
@@ -446,11 +451,13 @@ impl MqttService<'_> {
         io: &mut Io<'_>,
     ) -> bool {
         let deliveries = Vec::from_iter(deliveries.into_iter().filter_map(|(name, row)| {
-            let permit =
-                self.mqtt
-                    .sessions
-                    .client(name)?
-                    .may_get_row(self.engine, (name, ()), (&row, None), Asking::First, io);
+            let permit = self.mqtt.sessions.read(self.engine, name, io)?.may_get_row(
+                self.engine,
+                (name, ()),
+                (&row, None),
+                Asking::First,
+                io,
+            );
             Some((permit.ok()?, row))
         }));
         self.make_way_for_rows(deliveries.iter().map(|(permit, _)| permit.account()), io);
@@ -466,8 +473,8 @@ impl MqttService<'_> {
             if let Some(message) = row.message.as_ref().filter(|message| message.qos > 0) {
                 let for_many = may_share && is_worth_sharing(message, clients);
                 is_taken |= self.queue_for_client(&mut batch, &permit, row, for_many, io);
-            } else if let Some(client) = self.mqtt.sessions.client(permit.account())
-                && self.mqtt.sessions.splits.reaches(client)
+            } else if let Some(client) = self.mqtt.sessions.read(self.engine, permit.account(), io)
+                && self.mqtt.sessions.splits.reaches(&client)
             {
                 self.engine
                     .defer(client.notice(Notice::Deliver(row.into_delivery(&permit))));
@@ -481,7 +488,7 @@ impl MqttService<'_> {
 
 impl Sessions {
     fn note_live(&mut self, name: &str, publication: &Publication) {
-        if let Some(client) = self.clients.get_mut(name) {
+        if let Some(client) = self.clients.if_awake_mut(name) {
             client.note_live(publication);
         }
     }

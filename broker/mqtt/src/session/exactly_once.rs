@@ -29,7 +29,7 @@ impl MqttService<'_> {
 
     /// Notes the packet identifier of a message with QoS 2 that is published, and answers its frame.
     pub(super) fn accept_exactly_once(&mut self, frame_ref: FrameRef, id: u32, io: &mut Io<'_>) {
-        let Some(client) = self.mqtt.sessions.holder(&frame_ref) else {
+        let Some(client) = self.mqtt.sessions.holder_if_awake(&frame_ref) else {
             return;
         };
         client.has_received = true;

@@ -182,7 +182,7 @@ impl MqttService<'_> {
             let own = std::iter::from_fn(|| matching.next_if(|(owner, ..)| *owner == client));
             let subscriptions: Arc<[_]> = own.map(|(_, key, options)| (Box::from(key), *options)).collect();
             room = room.saturating_sub(subscriptions.len());
-            let edge = sessions.client(client).map(|client| client.edge);
+            let edge = sessions.clients.if_awake(client).map(|client| client.edge);
             members.push((key_of(client), Member::Client(subscriptions, edge)));
         }
         gap.fill(members, matching.peek().map(|(client, ..)| key_of(client)))

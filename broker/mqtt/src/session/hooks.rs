@@ -180,7 +180,7 @@ impl Clients for MqttService<'_> {
                 is_fleet: self.mqtt.sessions.fleets.contains(account_of(name)),
                 ..self.inspect_client(name, io).unwrap_or_default()
             },
-            Inspect::Subscribers(page) => self.inspect_subscribers(page),
+            Inspect::Subscribers(page) => self.inspect_subscribers(page, io),
             _ => Findings::default(),
         }
     }

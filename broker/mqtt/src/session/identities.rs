@@ -18,7 +18,8 @@ use heronry_xmpp::jid::BareJid;
 impl Sessions {
     #[cfg(feature = "testkit")]
     pub fn identities_of(&self, account: &str) -> Vec<SessionIdentity> {
-        self.of_account(account)
+        self.clients
+            .awake_of(account)
             .map(|(_, client)| client.identity.clone())
             .collect()
     }
@@ -26,9 +27,7 @@ impl Sessions {
     /// Gives an account's clients in this shard its new identity. `sessions_per_account_max` bounds them.
     pub(super) fn identify_all(&mut self, account: &str, identity: &SessionIdentity) {
         self.consuming.tried_at = None;
-        let prefix: Box<str> = [account, "/"].concat().into();
-        let clients = self.clients.range_mut(prefix.clone()..);
-        for (_, client) in clients.take_while(|(name, _)| name.starts_with(&*prefix)) {
+        for client in self.clients.awake_of_mut(account) {
             client.identity = identity.with(client.identity.grant());
         }
     }
@@ -41,7 +40,7 @@ impl MqttService<'_> {
     /// When the account cannot be read.
     pub(crate) fn identify(&mut self, name: &str, row: &SessionRow, io: &Io<'_>) -> Result<(), RowsError> {
         let identity = self.identity_of_session(name, row, |account| self.engine.account(account, io))?;
-        if let Some(client) = self.mqtt.sessions.clients.get_mut(name) {
+        if let Some(client) = self.mqtt.sessions.clients.if_awake_mut(name) {
             client.identity = identity;
         }
         Ok(())

@@ -21,11 +21,7 @@ const AT_ONCE_MAX: usize = 16;
 impl MqttService<'_> {
     /// See [`Clients::sweep`](heronry_broker_engine::engine::hooks::Clients::sweep).
     pub(super) fn lose_clients(&mut self, sweep: &Sweep, from: &str, limit: usize) -> Option<String> {
-        let mut clients = self
-            .mqtt
-            .sessions
-            .clients
-            .range::<str, _>((Bound::Included(from), Bound::Unbounded));
+        let mut clients = self.mqtt.sessions.clients.awake_from(Bound::Included(from));
         let is_lost = |it: &Client| it.has_connection() && sweep.ends(it.edge, it.conn, it.state == State::Inherited);
         let lost = clients.by_ref().take(limit).filter(|(_, client)| is_lost(client));
         self.engine
@@ -37,7 +33,8 @@ impl MqttService<'_> {
     pub(crate) fn has_many_clients(&self, account: &str, cause: Cause) -> bool {
         let is_large = |client: &Client| client.subscriptions > ENDED_MAX || (client.shares && client.queue.is_some());
         self.clients_to_end(account, cause).nth(AT_ONCE_MAX).is_some()
-            || (matches!(cause, Cause::Removed) && self.mqtt.sessions.of_account(account).any(|(_, it)| is_large(it)))
+            || (matches!(cause, Cause::Removed)
+                && self.mqtt.sessions.clients.awake_of(account).any(|(_, it)| is_large(it)))
     }
 
     /// Queues the ends of these accounts' clients, and after them the request that would have ended them all at once.
@@ -53,7 +50,7 @@ impl MqttService<'_> {
     }
 
     fn clients_to_end<'s>(&'s self, account: &str, cause: Cause) -> impl Iterator<Item = &'s str> + use<'s> {
-        let clients = self.mqtt.sessions.of_account(account);
+        let clients = self.mqtt.sessions.clients.awake_of(account);
         let ends_sessions = matches!(cause, Cause::Ended(_) | Cause::Removed);
         let ended = clients.filter(move |(_, client)| client.has_connection() || ends_sessions);
         // Hosts close the connections of members by themselves.
@@ -65,7 +62,7 @@ impl MqttService<'_> {
     pub(crate) fn end_client(&mut self, name: &str, cause: Cause, io: &mut Io<'_>) {
         match cause {
             Cause::Lost(connection) => {
-                if self.mqtt.sessions.is(name, |client| client.connection == connection) {
+                if self.client_is(name, io, |client| client.connection == connection) {
                     self.disconnect_client(name, How::forced(Reason::SERVER_BUSY, "edge-lost").in_outage(true), io);
                 }
             }

@@ -30,7 +30,7 @@ const LIVE_READER: &str = "gateway-wildcards-live-";
 impl MqttService<'_> {
     /// All but the losses, which the shard of the account has; `None` if there is no such session.
     pub(crate) fn inspect_client(&self, name: &str, io: &Io<'_>) -> Option<Findings> {
-        let client = self.mqtt.sessions.clients.get(name)?;
+        let client = self.mqtt.sessions.read(self.engine, name, io)?;
         let row: SessionRow = self.engine.row_or_log(&session_key(self.engine, name), io)?;
         let subscriptions = self.subscriptions_of_client(name, "", io).into_iter();
         let subscriptions = subscriptions.map(|(filter, row)| Subscription {
@@ -59,12 +59,12 @@ impl MqttService<'_> {
     }
 
     /// The subscribers among this shard's sessions; in the topic's shard also the members of shared subscriptions.
-    pub(crate) fn inspect_subscribers(&self, page: &SubscribersOf) -> Findings {
+    pub(crate) fn inspect_subscribers(&self, page: &SubscribersOf, io: &Io<'_>) -> Findings {
         let sessions = &self.mqtt.sessions;
         let plain = sessions.subscriptions.matching(&page.topic).into_iter();
         let plain = plain.filter_map(|(key, options)| {
             let (filter, client) = key.split_once('\0')?;
-            let connected = sessions.clients.get(client)?.has_connection();
+            let connected = sessions.read(self.engine, client, io)?.has_connection();
             Some((client, None, filter, options.qos, connected))
         });
         let is_here = self.engine.config().shard_of(&page.topic) == self.engine.id();
@@ -105,7 +105,7 @@ impl MqttService<'_> {
     /// A session ends that was to outlive its connection for `expiry` seconds: its queue is lost, unless it was
     /// that of a [`LIVE_READER`], who has left.
     pub(super) fn abandon_queue(&mut self, transaction: &mut Transaction, name: &str, expiry: u32, io: &mut Io<'_>) {
-        let shares = self.mqtt.sessions.clients.get(name).is_some_and(|client| client.shares);
+        let shares = self.client_is(name, io, |client| client.shares);
         let loss = match (shares, expiry) {
             (true, _) => Loss::MqttSharedMember,
             (false, 0) => Loss::MqttSessionEnded,
@@ -126,8 +126,11 @@ impl MqttService<'_> {
 
     /// Deliveries that are not complete.
     fn queue_length(&self, name: &str, io: &Io<'_>) -> u64 {
-        let client = self.mqtt.sessions.clients.get(name);
-        let Some((queue, shares)) = client.and_then(|client| Some((client.queue.as_deref()?, client.shares))) else {
+        let client = self.mqtt.sessions.read(self.engine, name, io);
+        let Some((queue, shares)) = client
+            .as_ref()
+            .and_then(|client| Some((client.queue.as_deref()?, client.shares)))
+        else {
             return 0;
         };
         let (sent, last) = queue.unsent();

@@ -56,7 +56,7 @@ impl MqttService<'_> {
     /// CONNECT (§3.1.4).
     pub(super) fn connect_client(&mut self, edge: EdgeId, conn: Conn, name: &str, connect: Connect, io: &mut Io<'_>) {
         let mut transaction = transaction_of(name);
-        let is_repeat = self.mqtt.sessions.is(name, |client| client.is_at(edge, conn));
+        let is_repeat = self.client_is(name, io, |client| client.is_at(edge, conn));
         if !is_repeat && self.yield_connect((edge, conn), name, &connect, io) {
             return;
         }
@@ -69,7 +69,7 @@ impl MqttService<'_> {
             false => match self.admit_client(name, &connect, io) {
                 Ok((account, identity)) => {
                     let former = self.close_former(name, &connect, io);
-                    if former.is_none() && self.mqtt.sessions.is(name, super::Client::has_remains) {
+                    if former.is_none() && self.client_is(name, io, super::Client::has_remains) {
                         // Its edge asks again, if the client still waits.
                         let mut transaction = Transaction::of_shard();
                         transaction.cause(notice_to(edge, conn, Notice::InUse(())));
@@ -181,7 +181,7 @@ impl MqttService<'_> {
         }
         self.admit_will(name, connect, identity.as_ref(), io)?;
         let sessions = &self.mqtt.sessions;
-        if !(sessions.contains(name) || self.is_member(name))
+        if !(self.has_session(name, io) || self.is_member(name))
             && sessions.count_of(account.as_str()) + sessions.fleets.directory.count_of(account.as_str())
                 >= self.engine.config().limits.mqtt.sessions_per_account_max
         {
@@ -189,7 +189,7 @@ impl MqttService<'_> {
             return Err(Reason::QUOTA_EXCEEDED);
         }
         // A take-over needs no place, and the host of a session takes it.
-        if !sessions.is(name, super::Client::has_connection)
+        if !self.client_is(name, io, super::Client::has_connection)
             && self.referred_to(name, io).is_none()
             && let Err(quota) = self.engine.meter().take_connection(self.engine.config(), name)
         {
@@ -202,9 +202,9 @@ impl MqttService<'_> {
     /// Ends the former connection, and the former session unless it continues. Returns its row if it does.
     /// A large session may [remain](super::Client::has_remains) without continuing.
     fn close_former(&mut self, name: &str, connect: &Connect, io: &mut Io<'_>) -> Option<SessionRow> {
-        let is_silent = self.mqtt.sessions.is(name, |client| client.is_silent);
+        let is_silent = self.client_is(name, io, |client| client.is_silent);
         let mut ending = Ending::forced(Reason::SESSION_TAKEN_OVER, "replaced");
-        let goes_on = !connect.clean_start && self.mqtt.sessions.is(name, |client| client.is_persistent);
+        let goes_on = !connect.clean_start && self.client_is(name, io, |client| client.is_persistent);
         ending.wish.discard_will = goes_on && !self.engine.config().will_on_takeover;
         self.disconnect_client(name, ending.in_outage(is_silent), io);
         let (mut former, now) = (self.take_disconnected(name, io), self.engine.stamp(io).0);
@@ -271,7 +271,7 @@ impl MqttService<'_> {
 
     /// The row of a session without a connection; its deadline is cancelled.
     fn take_disconnected(&mut self, name: &str, io: &Io<'_>) -> Option<SessionRow> {
-        if !self.mqtt.sessions.is(name, |client| !client.has_connection()) {
+        if !self.client_is(name, io, |client| !client.has_connection()) {
             return None;
         }
         let mut row: SessionRow = self.engine.row_or_log(&session_key(self.engine, name), io)?;
@@ -281,7 +281,7 @@ impl MqttService<'_> {
     }
 
     pub(crate) fn client_connected(&mut self, frame_ref: &FrameRef, connected: Connected, io: &mut Io<'_>) {
-        if let Some(client) = self.mqtt.sessions.holder(frame_ref)
+        if let Some(client) = self.mqtt.sessions.holder_if_awake(frame_ref)
             && client.state == State::Connecting
         {
             if connected.is_trusted_bridge {
@@ -304,7 +304,7 @@ impl MqttService<'_> {
 
     /// A former leader's connection continues; it has had the queue up to `received`.
     pub(super) fn resume_client(&mut self, name: &str, received: u64, io: &mut Io<'_>) {
-        if let Some(client) = self.mqtt.sessions.clients.get_mut(name)
+        if let Some(client) = self.mqtt.sessions.clients.if_awake_mut(name)
             && client.state == State::Inherited
         {
             client.state = State::Connected;
@@ -336,7 +336,8 @@ impl MqttService<'_> {
     pub(super) fn disconnect_client(&mut self, name: &str, ending: Ending, io: &mut Io<'_>) {
         self.keep_in_rows([name], io);
         let now = self.engine.stamp(io).0;
-        let client = self.mqtt.sessions.clients.get_mut(name);
+        self.mqtt.sessions.wake(self.engine, name, io);
+        let client = self.mqtt.sessions.clients.if_awake_mut(name);
         let Some(client) = client.filter(|client| client.has_connection()) else {
             return;
         };
@@ -399,7 +400,7 @@ impl MqttService<'_> {
     ) {
         let now = self.engine.stamp(io).0;
         row.is_ending = !is_over && row.expires_at() <= now;
-        row.hands_on = row.is_ending && self.mqtt.sessions.is(name, |client| client.shares);
+        row.hands_on = row.is_ending && self.client_is(name, io, |client| client.shares);
         if is_over {
             self.abandon_queue(transaction, name, row.expiry, io);
             self.mqtt.sessions.abandon_commands(self.engine, transaction, name, io);
@@ -412,8 +413,7 @@ impl MqttService<'_> {
         let identity = self
             .mqtt
             .sessions
-            .clients
-            .get(name)
+            .wake(self.engine, name, io)
             .map(|client| client.identity.clone());
         if is_over && let Some(client) = self.mqtt.sessions.remove(name) {
             row.expiry = 0;
@@ -483,7 +483,7 @@ impl MqttService<'_> {
 
     /// Takes the DISCONNECT of a connection that the shard has ended before: a will that still waits is discarded.
     pub(super) fn discard_will_of(&mut self, connection: (EdgeId, Conn), name: &str, io: &mut Io<'_>) {
-        if self.mqtt.sessions.is(name, |it| (it.edge, it.conn) == connection)
+        if self.client_is(name, io, |it| (it.edge, it.conn) == connection)
             && let Some(row) = self.take_disconnected(name, io)
         {
             self.settle_session(name, SessionRow { will: None, ..row }, io);
@@ -499,21 +499,22 @@ impl MqttService<'_> {
     }
 
     /// The clients of a bare JID, or the one of a full JID.
-    fn clients_at(&self, jid: &Jid) -> Vec<String> {
+    fn clients_at(&self, jid: &Jid, io: &Io<'_>) -> Vec<String> {
         let sessions = &self.mqtt.sessions;
         match jid.is_bare() {
             true => sessions
-                .of_account(jid.as_str())
+                .clients
+                .awake_of(jid.as_str())
                 .map(|(name, _)| name.to_owned())
                 .collect(),
-            false => Vec::from_iter(sessions.contains(jid.as_str()).then(|| jid.to_string())),
+            false => Vec::from_iter(self.has_session(jid.as_str(), io).then(|| jid.to_string())),
         }
     }
 
     /// Ends the connections at an address, each in a batch of its own; their sessions stay. Returns whether there is
     /// any session.
     pub(crate) fn disconnect_clients(&mut self, jid: &Jid, why: &'static str, io: &mut Io<'_>) -> bool {
-        let names = self.clients_at(jid);
+        let names = self.clients_at(jid, io);
         for name in &names {
             self.disconnect_client(name, Ending::forced(Reason::ADMINISTRATIVE_ACTION, why), io);
         }
@@ -523,7 +524,7 @@ impl MqttService<'_> {
     /// Ends the sessions at an address with their connections, subscriptions and queues. Returns whether there was any.
     pub(crate) fn end_clients(&mut self, jid: &Jid, why: &'static str, io: &mut Io<'_>) -> bool {
         let is_any = self.disconnect_clients(jid, why, io);
-        for name in self.clients_at(jid) {
+        for name in self.clients_at(jid, io) {
             if let Some(mut row) = self.take_disconnected(&name, io) {
                 (row.expiry, row.will_grace) = (0, 0);
                 self.settle_session(&name, row, io);
@@ -553,7 +554,7 @@ impl MqttService<'_> {
     /// Ends the sessions at an address whose account is removed, each in batches of its own. Their wills are not
     /// published.
     pub(crate) fn remove_clients(&mut self, jid: &Jid, io: &mut Io<'_>) {
-        for name in self.clients_at(jid) {
+        for name in self.clients_at(jid, io) {
             while self.remove_slice(&name, io) {}
         }
         self.end_members(jid, Cause::Removed, io);

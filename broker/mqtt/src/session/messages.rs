@@ -95,7 +95,7 @@ impl MqttService<'_> {
         let identity = self
             .mqtt
             .sessions
-            .client(client)
+            .wake(self.engine, client, io)
             .map(|sender| sender.identity.clone())
             .unwrap_or_default();
         let label = Label::of_message(message, client, self.engine.config());

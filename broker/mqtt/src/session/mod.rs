@@ -18,6 +18,7 @@
 //! `relayed` is for the records that the bridge of another Heronry sends.
 
 mod backlog;
+mod clients;
 mod commands;
 mod consuming;
 mod counters;
@@ -63,7 +64,7 @@ use heronry_broker_engine::link::mqtt::peer::{Publish, account_of};
 use heronry_broker_engine::link::mqtt::{Notice, Options};
 use heronry_broker_engine::link::{Conn, EdgeId, NodeId, ShardId, ToEdge};
 use heronry_broker_engine::tables::mqtt::SessionRow;
-use heronry_broker_engine::topic_index::{Index, is_private, split_at_byte, with_prefix};
+use heronry_broker_engine::topic_index::{Index, is_private, split_at_byte};
 use heronry_broker_pubsub::topic::credit::Credit;
 use heronry_xmpp::jid::BareJid;
 
@@ -81,7 +82,7 @@ const TICK_MAX: usize = 256;
 /// The sessions of a shard.
 #[derive(Debug, Default)]
 pub struct Sessions {
-    clients: BTreeMap<Box<str>, Box<Client>>,
+    clients: clients::Clients,
     /// How many sessions an account has besides its first, if any.
     further: BTreeMap<Box<str>, usize>,
     /// Subscriptions that are not shared, by qualified filter and client.
@@ -221,28 +222,9 @@ impl Sessions {
     /// How many have a connection, and how many have none.
     pub fn counts(&self) -> (usize, usize) {
         (
-            self.clients.len().saturating_sub(self.deadlines.len()),
+            self.clients.count_awake().saturating_sub(self.deadlines.len()),
             self.deadlines.len(),
         )
-    }
-
-    fn client(&self, name: &str) -> Option<&Client> {
-        self.clients.get(name).map(|client| &**client)
-    }
-
-    pub(super) fn contains(&self, name: &str) -> bool {
-        self.clients.contains_key(name)
-    }
-
-    /// Whether the client exists and passes the test.
-    fn is(&self, name: &str, test: impl FnOnce(&Client) -> bool) -> bool {
-        self.clients.get(name).is_some_and(|client| test(client))
-    }
-
-    /// The client, if it is [`State::Connected`].
-    fn connected(&mut self, name: &str) -> Option<&mut Client> {
-        let client = self.clients.get_mut(name)?;
-        (client.state == State::Connected).then_some(client)
     }
 
     /// Takes a session from its row, in a new term or from a backup.
@@ -265,14 +247,14 @@ impl Sessions {
         if state == State::Disconnected {
             self.deadlines.insert((row.deadline(), name.into()));
         }
-        if self.of_account(account_of(name)).next().is_some() {
-            match self.clients.get(name) {
+        if self.clients.awake_of(account_of(name)).next().is_some() {
+            match self.clients.if_awake(name) {
                 Some(former) => self.tally.count_session(name, former.has_connection(), -1),
                 None => *self.further.entry(account_of(name).into()).or_default() += 1,
             }
         }
         self.tally.count_session(name, state != State::Disconnected, 1);
-        let client = self.clients.entry(name.into()).or_default();
+        let client = self.clients.add(name);
         client.edge = EdgeId {
             node: NodeId(row.edge_node),
             start: row.edge_start,
@@ -294,19 +276,7 @@ impl Sessions {
     }
 
     fn count_of(&self, account: &str) -> usize {
-        self.of_account(account).take(1).count() + self.further.get(account).copied().unwrap_or_default()
-    }
-
-    fn of_account<'s>(&'s self, account: &str) -> impl Iterator<Item = (&'s str, &'s Client)> + use<'s> {
-        let prefix = (!self.clients.is_empty()).then(|| [account, "/"].concat());
-        let clients = prefix.into_iter().flat_map(|prefix| with_prefix(&self.clients, prefix));
-        clients.map(|(name, client)| (name, &**client))
-    }
-
-    /// The client that has sent a frame, while that connection lasts.
-    pub(super) fn holder(&mut self, frame_ref: &FrameRef) -> Option<&mut Client> {
-        let client = self.clients.get_mut(&*frame_ref.client)?;
-        (client.has_connection() && client.connection == frame_ref.connection).then_some(client)
+        self.clients.awake_of(account).take(1).count() + self.further.get(account).copied().unwrap_or_default()
     }
 }
 

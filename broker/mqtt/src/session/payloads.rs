@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, HashMap};
 use bytes::Bytes;
 use prost::Message as _;
 
-use super::Sessions;
 use crate::MqttService;
 use crate::rows::Position;
 use heronry_broker_engine::engine::{Engine, Io, Transaction};
@@ -115,15 +114,14 @@ pub(super) fn load_payload(engine: &Engine, row: &mut QueueRow, io: &Io<'_>) -> 
     Ok(true)
 }
 
-impl Sessions {
-    fn holds(&self, name: &str, seq: u64) -> bool {
-        self.is(name, |client| {
+impl MqttService<'_> {
+    /// Whether the queue of a client may still have the row with this `seq`.
+    fn holds(&self, name: &str, seq: u64, io: &Io<'_>) -> bool {
+        self.client_is(name, io, |client| {
             client.queue.as_ref().is_some_and(|queue| queue.first_seq() <= seq)
         })
     }
-}
 
-impl MqttService<'_> {
     /// Writes the row at a position of a client's queue. A payload that is `for_many` is written once.
     pub(super) fn put_queue_row(
         &mut self,
@@ -247,7 +245,7 @@ impl MqttService<'_> {
             };
             let clients = HoldersRow::decode(row).unwrap_or_default().clients;
             *budget = budget.saturating_sub(clients.len());
-            if clients.iter().any(|(name, seq)| self.mqtt.sessions.holds(name, *seq)) {
+            if clients.iter().any(|(name, seq)| self.holds(name, *seq, io)) {
                 return Some(false);
             }
             from = [&list[..], &[0]].concat().into();

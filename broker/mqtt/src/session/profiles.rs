@@ -44,7 +44,7 @@ impl Sessions {
     #[inline]
     pub(super) fn has_profile(&self, engine: &Engine, name: &str, io: &Io<'_>) -> bool {
         engine.may_have_profiles()
-            && match self.client(name) {
+            && match self.clients.if_awake(name) {
                 Some(client) => client.has_profile(engine, name, io),
                 None => has_profile(engine, account_of(name), io).unwrap_or(true),
             }
@@ -99,7 +99,7 @@ impl Sessions {
     pub(super) fn all_hear(&self, topic: &str) -> bool {
         let is_plain = |(key, _): &(&str, _)| {
             let client = key.split_once('\0').unwrap_or_default().1;
-            self.is(client, Client::has_no_profile)
+            self.clients.is_awake_and(client, Client::has_no_profile)
         };
         let subscribers = self.subscriptions.matching_at_most(topic, LOOKED_AT_MAX);
         subscribers.is_some_and(|subscribers| subscribers.iter().all(is_plain))

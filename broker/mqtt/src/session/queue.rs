@@ -221,7 +221,7 @@ impl Sessions {
     /// Sends nothing to a client until the rows that were just taken out of its queue are gone for good. A next leader
     /// might find them there, and an edge that has had a later delivery would take them for repeats.
     pub(super) fn hold_queue(&mut self, name: &str, engine: &mut Engine, io: &mut Io<'_>) {
-        if let Some(queue) = self.clients.get_mut(name).and_then(|client| client.queue.as_mut()) {
+        if let Some(queue) = self.clients.if_awake_mut(name).and_then(|client| client.queue.as_mut()) {
             queue.awaited = Some(engine.pipeline().waits_for(None));
         }
         let mut transaction = Transaction::of_shard();
@@ -231,7 +231,7 @@ impl Sessions {
 
     /// Ends [`Self::hold_queue`] if its batch is committed.
     pub(crate) fn release_queue(&mut self, name: &str, engine: &Engine) {
-        if let Some(client) = self.clients.get_mut(name)
+        if let Some(client) = self.clients.if_awake_mut(name)
             && let Some(queue) = &mut client.queue
         {
             queue.awaited.take_if(|batch| engine.pipeline().is_committed(*batch));
@@ -241,7 +241,7 @@ impl Sessions {
 
     /// Takes a row of a queue, in a new term or from a backup. The first and the last one are enough.
     pub(crate) fn load_queued(&mut self, name: &str, position: Position) {
-        let Some(client) = self.clients.get_mut(name) else {
+        let Some(client) = self.clients.if_awake_mut(name) else {
             return;
         };
         let cursor = client.queue.as_ref().map_or(position, |queue| queue.cursor);
@@ -272,7 +272,7 @@ impl MqttService<'_> {
         io: &mut Io<'_>,
     ) -> bool {
         let (name, seq) = (permit.account(), self.engine.stamp(io).0);
-        let Some(client) = self.mqtt.sessions.clients.get_mut(name) else {
+        let Some(client) = self.mqtt.sessions.wake(self.engine, name, io) else {
             return false;
         };
         let backlog = client.queue.as_ref().map_or(0, |queue| queue.backlog().1);
@@ -305,7 +305,7 @@ impl MqttService<'_> {
     /// The row is sent without being read, if it is the next.
     pub(crate) fn queue_row_committed(&mut self, queued: Queued, io: &mut Io<'_>) {
         let Queued { client, position, next } = queued;
-        let receiver = self.mqtt.sessions.clients.get_mut(&*client);
+        let receiver = self.mqtt.sessions.clients.if_awake_mut(&client);
         let Some(queue) = receiver.and_then(|client| client.queue.as_mut()) else {
             return;
         };
@@ -328,7 +328,7 @@ impl MqttService<'_> {
 
     /// As [`Self::send_queue`]. Unless it `may_ask` the session's actor, its first read is the shard's in any case.
     pub(super) fn send_queue_from(&mut self, name: &str, mut may_ask: bool, io: &mut Io<'_>) {
-        while let Some(client) = self.mqtt.sessions.connected(name)
+        while let Some(client) = self.mqtt.sessions.connected_if_awake(name)
             && let Some(queue) = client.queue.as_mut().filter(|queue| queue.cursor.seq < queue.committed)
             && let room @ 1.. = queue.room(client.window)
         {
@@ -359,7 +359,7 @@ impl MqttService<'_> {
         rows: impl IntoIterator<Item = (Position, QueueRow)>,
         io: &mut Io<'_>,
     ) -> bool {
-        let Some(client) = self.mqtt.sessions.connected(name) else {
+        let Some(client) = self.mqtt.sessions.connected_if_awake(name) else {
             return false;
         };
         let Some(mut queue) = client.queue.take() else {
@@ -450,7 +450,7 @@ impl MqttService<'_> {
 
     /// PUBREC. PUBREL leaves when the message can never be sent again.
     pub(super) fn delivery_received(&mut self, name: &str, seq: u64, io: &mut Io<'_>) {
-        let Some(client) = self.mqtt.sessions.clients.get(name) else {
+        let Some(client) = self.mqtt.sessions.clients.if_awake(name) else {
             return;
         };
         let mut in_flight = client.queue.iter().flat_map(|queue| &queue.in_flight);
@@ -482,7 +482,7 @@ impl MqttService<'_> {
     pub(super) fn deliveries_complete(&mut self, name: &str, complete: &Acknowledged, io: &mut Io<'_>) {
         self.engine
             .count_loss(Loss::MqttTooLarge, name, complete.too_large.into(), io);
-        let Some(client) = self.mqtt.sessions.clients.get_mut(name) else {
+        let Some(client) = self.mqtt.sessions.clients.if_awake_mut(name) else {
             return;
         };
         let Some(queue) = &mut client.queue else { return };

@@ -16,7 +16,7 @@ impl MqttService<'_> {
             action,
         } = request;
         let Some(action) = action else { return };
-        let client = self.mqtt.sessions.clients.get_mut(&*name);
+        let client = self.mqtt.sessions.wake(self.engine, &name, io);
         match (action, client.filter(|client| client.is_at(edge, conn))) {
             (Action::Connect(connect), _) => self.connect_client(edge, conn, &name, *connect, io),
             (Action::Disconnect(wish), None) => {
@@ -28,7 +28,7 @@ impl MqttService<'_> {
             (Action::Echo(probe), _) => self.mqtt.sessions.credits.entry(edge).or_default().echo(probe),
             (action, None) if frame != 0 || matches!(action, Action::Resume(_)) => {
                 // The connection has been ended, and its edge may have missed the notice.
-                let reason = if self.mqtt.sessions.is(&name, Client::has_connection) {
+                let reason = if self.client_is(&name, io, Client::has_connection) {
                     Reason::SESSION_TAKEN_OVER
                 } else {
                     Reason::SERVER_BUSY

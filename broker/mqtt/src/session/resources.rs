@@ -24,22 +24,28 @@ impl ClientIndex for Sessions {
     }
 
     fn edges_of_members(&self) -> impl Iterator<Item = EdgeId> {
-        let members = self.consuming.subscribers().filter_map(|name| self.client(name));
+        let members = self
+            .consuming
+            .subscribers()
+            .filter_map(|name| self.clients.if_awake(name));
         members
             .filter(|client| client.has_connection())
             .map(|client| client.edge)
     }
 
     fn connections_at<'s>(&'s self, jid: &'s Jid) -> impl Iterator<Item = ((EdgeId, Conn), &'s str)> {
-        let one = self.clients.get(jid.as_str()).map(|client| (jid.as_str(), &**client));
-        let all = self.of_account(jid.bare_str()).take_while(|_| jid.is_bare());
+        let one = self.clients.if_awake(jid.as_str()).map(|client| (jid.as_str(), client));
+        let all = self.clients.awake_of(jid.bare_str()).take_while(|_| jid.is_bare());
         let connected = one.into_iter().chain(all).filter(|(_, client)| client.has_connection());
         connected.map(|(name, client)| ((client.edge, client.conn), name))
     }
 
     fn presences(&self, address: &str, type_: PresenceType) -> Vec<Arc<Stanza>> {
-        let one = self.clients.get(address).map(|client| (address, &**client));
-        let all = self.of_account(address).take_while(|_| account_of(address) == address);
+        let one = self.clients.if_awake(address).map(|client| (address, client));
+        let all = self
+            .clients
+            .awake_of(address)
+            .take_while(|_| account_of(address) == address);
         let connected = one.into_iter().chain(all).filter(|(_, client)| client.has_connection());
         let members = self.fleets.directory.at(address);
         let members = members.filter_map(|(name, is_connected)| is_connected.then_some(name));
@@ -51,35 +57,41 @@ impl ClientIndex for Sessions {
     }
 
     fn connected_accounts(&self) -> impl Iterator<Item = &str> {
-        let connected = self.clients.iter().filter(|(_, client)| client.has_connection());
+        let connected = self
+            .clients
+            .awake_from(Bound::Unbounded)
+            .filter(|(_, client)| client.has_connection());
         let accounts = connected.map(|(name, _)| account_of(name));
         accounts.chain(self.fleets.directory.connected_accounts())
     }
 
     fn clients_after<'s>(&'s self, jid: &'s str) -> impl Iterator<Item = (&'s str, Option<&'s SessionIdentity>)> {
-        let clients = self.clients.range::<str, _>((Bound::Excluded(jid), Bound::Unbounded));
-        clients.map(|(name, client)| (&**name, client.has_connection().then_some(&client.identity)))
+        let clients = self.clients.awake_from(Bound::Excluded(jid));
+        clients.map(|(name, client)| (name, client.has_connection().then_some(&client.identity)))
     }
 
     fn logins_of<'s>(&'s self, account: &'s str) -> impl Iterator<Item = (&'s str, &'s SessionIdentity)> {
-        self.of_account(account).map(|(name, client)| (name, &client.identity))
+        self.clients
+            .awake_of(account)
+            .map(|(name, client)| (name, &client.identity))
     }
 
     fn listed(&self, skipped: usize) -> impl Iterator<Item = SessionInfo> {
         self.clients
-            .iter()
+            .awake_from(Bound::Unbounded)
             .skip(skipped)
             .filter_map(|(name, client)| info(name, client))
     }
 
     fn listed_of(&self, account: &BareJid, skipped: usize) -> impl Iterator<Item = SessionInfo> {
-        self.of_account(account.as_str())
+        self.clients
+            .awake_of(account.as_str())
             .skip(skipped)
             .filter_map(|(name, client)| info(name, client))
     }
 
     fn listed_at(&self, client: &str) -> Option<SessionInfo> {
-        info(client, self.client(client)?)
+        info(client, self.clients.if_awake(client)?)
     }
 
     fn may_take_messages(&self, account: &str) -> bool {

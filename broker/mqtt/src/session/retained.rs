@@ -166,7 +166,12 @@ impl MqttService<'_> {
     /// Leaves out the pages of a filter that would be empty. Its routes are in place.
     pub(super) fn skip_empty_pages(&mut self, name: &str, filter: &str, io: &Io<'_>) {
         let vacant = self.shards_without_values(name, filter, io);
-        let client = self.mqtt.sessions.clients.get_mut(name).filter(|_| !vacant.is_empty());
+        let client = self
+            .mqtt
+            .sessions
+            .clients
+            .if_awake_mut(name)
+            .filter(|_| !vacant.is_empty());
         if let Some(retrieval) = client.and_then(|client| client.retrieval.as_mut()) {
             retrieval
                 .pages
@@ -175,7 +180,7 @@ impl MqttService<'_> {
     }
 
     pub(super) fn request_retained(&mut self, name: &str, filter: &str, options: Options) {
-        if let Some(client) = self.mqtt.sessions.clients.get_mut(name)
+        if let Some(client) = self.mqtt.sessions.clients.if_awake_mut(name)
             && let Ok(scope) = Scope::of(self.engine.config(), name, filter)
         {
             let retrieval = client.retrieval.get_or_insert_default();
@@ -188,7 +193,7 @@ impl MqttService<'_> {
 
     /// Another connection or another leader begins the unfinished filters anew.
     pub(super) fn restart_retrieval(&mut self, name: &str, io: &mut Io<'_>) {
-        let client = self.mqtt.sessions.clients.get_mut(name);
+        let client = self.mqtt.sessions.clients.if_awake_mut(name);
         if let Some(former) = client.and_then(|client| client.retrieval.take()) {
             for (filter, options) in former.filters {
                 self.request_retained(name, unqualified(&filter), options);
@@ -198,7 +203,7 @@ impl MqttService<'_> {
     }
 
     pub(super) fn retained_flushed(&mut self, name: &str, io: &mut Io<'_>) {
-        let Some(client) = self.mqtt.sessions.clients.get_mut(name) else {
+        let Some(client) = self.mqtt.sessions.clients.if_awake_mut(name) else {
             return;
         };
         let Some(retrieval) = &mut client.retrieval else { return };
@@ -216,7 +221,7 @@ impl MqttService<'_> {
 
     /// Asks for the pages that this round has room for, or notes that there are no more.
     pub(super) fn retrieve(&mut self, name: &str, io: &mut Io<'_>) {
-        let Some(client) = self.mqtt.sessions.connected(name) else {
+        let Some(client) = self.mqtt.sessions.connected_if_awake(name) else {
             return;
         };
         let is_done = |retrieval: &mut Box<Retrieval>| retrieval.open == 0 && retrieval.pages.is_empty();
@@ -359,7 +364,7 @@ impl MqttService<'_> {
     /// The batches that have to precede a SUBACK which waits for this page alone, if values are found or may follow.
     fn note_before_suback(&self, page: &Page, io: &Io<'_>) -> Option<Vec<Transaction>> {
         let name = page.frame_ref.client();
-        let retrieval = self.mqtt.sessions.client(name)?.retrieval.as_deref()?;
+        let retrieval = self.mqtt.sessions.clients.if_awake(name)?.retrieval.as_deref()?;
         let earlier = retrieval
             .before_suback
             .as_ref()
@@ -425,6 +430,6 @@ impl MqttService<'_> {
 
 impl Sessions {
     fn retrieval_of(&mut self, frame_ref: &FrameRef) -> Option<&mut Retrieval> {
-        self.holder(frame_ref)?.retrieval.as_deref_mut()
+        self.holder_if_awake(frame_ref)?.retrieval.as_deref_mut()
     }
 }

@@ -326,7 +326,7 @@ impl Sessions {
         let reads = |value: &Message| {
             let topic = [account_of(filter), "/", &value.topic].concat();
             let (facts, check) = (Facts::without_rows(config), ReadCheck::Age(Age::Former(&topic)));
-            self.is(name, |client| {
+            self.clients.is_awake_and(name, |client| {
                 rights::check_read(&facts, &client.party(name), check).is_ok()
             })
         };
@@ -348,22 +348,16 @@ impl MqttService<'_> {
         io: &mut Io<'_>,
     ) -> Result<WritePermit<'n, &'m Message>, Denial> {
         let plain = SessionIdentity::default();
-        let identity = self
-            .mqtt
-            .sessions
-            .client(name)
-            .map_or(&plain, |client| &client.identity);
+        let client = self.mqtt.sessions.read(self.engine, name, io);
+        let identity = client.as_ref().map_or(&plain, |client| &client.identity);
         may_publish(self.engine, (name, identity), topic, message, io)
     }
 
     /// Whether a subscription to a qualified filter could get anything. A denial is recorded.
     pub(super) fn may_subscribe(&self, name: &str, filter: &str, io: &mut Io<'_>) -> bool {
         let plain = SessionIdentity::default();
-        let identity = self
-            .mqtt
-            .sessions
-            .client(name)
-            .map_or(&plain, |client| &client.identity);
+        let client = self.mqtt.sessions.read(self.engine, name, io);
+        let identity = client.as_ref().map_or(&plain, |client| &client.identity);
         let (reader, check) = (Party::of_client(name, identity), ReadCheck::Filter(filter));
         self.engine
             .check_read(&reader, (filter, check), Asking::First, io)

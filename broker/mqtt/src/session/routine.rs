@@ -54,7 +54,7 @@ pub fn is_routine_message(engine: &Engine, mqtt: &Mqtt, pubsub: &Pubsub, message
 
 /// Whether the publisher may have a profile, or a subscriber that this step could deliver to.
 fn request_meets_profile(mqtt: &Mqtt, client: &str, topic: &str) -> bool {
-    !mqtt.sessions.is(client, Client::has_no_profile) || !mqtt.sessions.all_hear(topic)
+    !mqtt.sessions.clients.is_awake_and(client, Client::has_no_profile) || !mqtt.sessions.all_hear(topic)
 }
 
 /// Whether a subscriber that this step could deliver to may have a profile, or a publisher whose twin waits for it.
@@ -67,7 +67,7 @@ fn message_meets_profile(engine: &Engine, mqtt: &Mqtt, message: &PeerMessage) ->
             let client = mqtt
                 .sequencer
                 .publisher(message.call)
-                .and_then(|name| mqtt.sessions.client(name));
+                .and_then(|name| mqtt.sessions.clients.if_awake(name));
             let may_report = engine.config().policies.have_labels() && client.is_some_and(|it| !it.has_no_profile());
             may_report || mqtt.sequencer.delivered_in(engine.id(), message.call, reply).any(meets)
         }

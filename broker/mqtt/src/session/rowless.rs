@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::clients::Seen;
 use super::delivering::{Recipient, Whom, origin_of};
 use super::packet_ids::{id_of, lasting_id};
 use super::payloads::{Batch, is_worth_sharing};
@@ -56,7 +57,7 @@ impl MqttService<'_> {
         whom: Whom<'_>,
         io: &mut Io<'_>,
     ) -> AtOnce {
-        let Some(mut recipients) = self.recipients_of(deliver, whom) else {
+        let Some(mut recipients) = self.recipients_of(deliver, whom, io) else {
             return AtOnce::Later;
         };
         let (origin @ Some(_), [message]) = (origin_of(self.engine, source), &deliver.publication.messages[..]) else {
@@ -72,14 +73,15 @@ impl MqttService<'_> {
         recipients.retain(|(_, recipient)| recipient.qos > 0);
         let has_volatile = recipients.len() < all;
         let takes = |(name, recipient): &(&str, Recipient)| {
+            let client = self.mqtt.sessions.read(self.engine, name, io);
             let mut is_handed_on = |client: &Client| {
                 let share = recipient.share.as_ref();
                 share.is_some_and(|share| {
                     share.is_former || client.may_get(self.engine, (name, deliver), Asking::Ahead, io).is_err()
                 })
             };
-            let takes = |client: &Client| client.takes_rowless(max as u64) && !is_handed_on(client);
-            recipient.qos.min(message.qos) == 1 && self.mqtt.sessions.client(name).is_some_and(takes)
+            let takes = |client: Seen<'_>| client.takes_rowless(max as u64) && !is_handed_on(&client);
+            recipient.qos.min(message.qos) == 1 && client.is_some_and(takes)
         };
         if !recipients.iter().all(takes) {
             return AtOnce::No;
@@ -105,7 +107,8 @@ impl MqttService<'_> {
         };
         let (is_for_one, mut recipients) = (recipients.len() == 1, recipients.into_iter());
         names.retain(|name| {
-            let Some((recipient, client)) = recipients.next().zip(self.mqtt.sessions.client(name)) else {
+            let Some((recipient, client)) = recipients.next().zip(self.mqtt.sessions.read(self.engine, name, io))
+            else {
                 return false;
             };
             let has_id = client.needs_lasting_id(self.engine, deliver);
@@ -131,7 +134,7 @@ impl MqttService<'_> {
 
     fn queue_rowless(&mut self, permit: &ReadPermit<'_, &Publication>, rowless: Arc<Rowless>, io: &Io<'_>) {
         let name = permit.account();
-        let Some(client) = self.mqtt.sessions.clients.get_mut(name) else {
+        let Some(client) = self.mqtt.sessions.wake(self.engine, name, io) else {
             return;
         };
         if self.engine.is_traced() {
@@ -164,7 +167,7 @@ impl MqttService<'_> {
 
     /// Sends the deliveries that wait in a client's memory, as far as it is their turn.
     pub(super) fn send_waiting_rowless(&mut self, name: &str, io: &mut Io<'_>) {
-        if let Some(client) = self.mqtt.sessions.connected(name) {
+        if let Some(client) = self.mqtt.sessions.connected_if_awake(name) {
             while let Some((position, row)) = client.next_rowless() {
                 let Ok(permit) =
                     client.may_get_row(self.engine, (name, position), (row, Some(position)), Asking::Ahead, io)
@@ -183,7 +186,7 @@ impl MqttService<'_> {
         let has_waiting = |client: &Client| client.queue.as_ref().is_some_and(|queue| !queue.rowless.is_empty());
         let clients: Vec<_> = clients
             .into_iter()
-            .filter(|name| self.mqtt.sessions.is(name, has_waiting))
+            .filter(|name| self.mqtt.sessions.clients.is_awake_and(name, has_waiting))
             .collect();
         self.keep_in_rows(clients, io);
     }
@@ -197,7 +200,7 @@ impl MqttService<'_> {
                 .mqtt
                 .sessions
                 .clients
-                .get_mut(name)
+                .if_awake_mut(name)
                 .and_then(|client| client.queue.as_mut())
             else {
                 continue;

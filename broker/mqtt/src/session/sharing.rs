@@ -50,7 +50,7 @@ fn progress_of(client: &Client) -> Progress {
 impl Sessions {
     /// Has the ticks look at a client for as long as it has a queue.
     pub(super) fn watch(&mut self, name: &str) {
-        let client = self.clients.get_mut(name);
+        let client = self.clients.if_awake_mut(name);
         if let Some(client) = client
             && let Some(queue) = client.queue.as_mut().filter(|queue| !queue.is_watched)
         {
@@ -88,7 +88,9 @@ impl MqttService<'_> {
         let Sessions { watched, clients, .. } = &mut self.mqtt.sessions;
         let (mut changed, mut stalled, routes) = (Vec::new(), Vec::new(), &self.pubsub.topics.routes);
         watched.retain(|name, watch| {
-            let Some(client) = clients.get(name) else { return false };
+            let Some(client) = clients.if_awake(name) else {
+                return false;
+            };
             if self.engine.is_closed_to(name) {
                 return true;
             }
@@ -124,7 +126,7 @@ impl MqttService<'_> {
     /// there is nothing more to do now.
     fn hand_on_slice(&mut self, name: &str, budget: &mut usize, io: &mut Io<'_>) -> Option<()> {
         let Sessions { watched, clients, .. } = &mut self.mqtt.sessions;
-        let (client, watch) = (clients.get_mut(name)?, watched.get(name)?);
+        let (client, watch) = (clients.if_awake_mut(name)?, watched.get(name)?);
         let sent = client.sent();
         if !client.has_connection() {
             client.rewind(sent);
@@ -158,7 +160,7 @@ impl MqttService<'_> {
         }
         self.finish_batch(&mut batch, io);
         let Sessions { watched, clients, .. } = &mut self.mqtt.sessions;
-        let (client, watch) = (clients.get_mut(name)?, watched.get_mut(name)?);
+        let (client, watch) = (clients.if_awake_mut(name)?, watched.get_mut(name)?);
         let queue = client.queue.as_mut()?;
         (queue.cursor, queue.reading) = (cursor, Reading::Changed);
         watch.progress.0 = progress_of(client);
@@ -173,7 +175,7 @@ impl MqttService<'_> {
     /// A member's session ends: its queue is handed on as far as there are other members, and the rest is lost.
     /// Takes one slice, and returns whether that was the last.
     pub(super) fn hand_on_remains(&mut self, name: &str, io: &mut Io<'_>) -> bool {
-        let client = self.mqtt.sessions.clients.get_mut(name);
+        let client = self.mqtt.sessions.wake(self.engine, name, io);
         let Some(client) = client.filter(|client| client.shares && self.engine.feature_level() >= levels::HANDING_ON)
         else {
             return true;

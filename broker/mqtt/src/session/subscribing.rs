@@ -181,10 +181,10 @@ impl MqttService<'_> {
         }
         let former = self.subscription(name, filter, io);
         let is_new = former.is_none();
-        if is_new && !self.mqtt.sessions.is(name, |client| client.subscriptions < max) {
+        if is_new && !self.client_is(name, io, |client| client.subscriptions < max) {
             return Err(Reason::QUOTA_EXCEEDED);
         }
-        if is_new && self.mqtt.sessions.is(name, |client| client.subscriptions > 0) {
+        if is_new && self.client_is(name, io, |client| client.subscriptions > 0) {
             self.engine.settle_unconfirmed();
         }
         let wants_retained = options.retain_handling == 0 || (options.retain_handling == 1 && is_new);
@@ -196,7 +196,7 @@ impl MqttService<'_> {
         };
         if is_new
             && awaits_retained
-            && let Some(client) = self.mqtt.sessions.clients.get_mut(name)
+            && let Some(client) = self.mqtt.sessions.clients.if_awake_mut(name)
         {
             client.retrieval.get_or_insert_default();
             self.mqtt
@@ -258,7 +258,7 @@ impl MqttService<'_> {
     /// The routes of a SUBSCRIBE are in place. Subscriptions that topics have refused are removed, and the others get
     /// their SUBACK and their retained values.
     pub(super) fn subscriptions_routed(&mut self, name: &str, frame: u64, done: Running, io: &mut Io<'_>) {
-        let Some(client) = self.mqtt.sessions.client(name) else {
+        let Some(client) = self.mqtt.sessions.clients.if_awake(name) else {
             return;
         };
         let may_wait = client.state == State::Connected
@@ -285,7 +285,7 @@ impl MqttService<'_> {
                 self.skip_empty_pages(name, granted.qualified(), io);
             }
         }
-        let Some(client) = self.mqtt.sessions.clients.get_mut(name) else {
+        let Some(client) = self.mqtt.sessions.clients.if_awake_mut(name) else {
             return;
         };
         self.mqtt.sequencer.postpone(name, frame, done);
@@ -340,7 +340,7 @@ impl MqttService<'_> {
     }
 
     pub(super) fn subscription(&self, name: &str, filter: &str, io: &Io<'_>) -> Option<SubscriptionRow> {
-        let has_any = self.mqtt.sessions.is(name, |client| client.subscriptions > 0);
+        let has_any = self.client_is(name, io, |client| client.subscriptions > 0);
         has_any.then(|| self.engine.row_or_log(&subscription_key(self.engine, name, filter), io))?
     }
 
@@ -368,7 +368,8 @@ impl MqttService<'_> {
         withdrawal: Withdrawal,
         io: &mut Io<'_>,
     ) {
-        let client = self.mqtt.sessions.clients.get_mut(name);
+        self.mqtt.sessions.wake(self.engine, name, io);
+        let client = self.mqtt.sessions.clients.if_awake_mut(name);
         let Some(client) = client.filter(|_| former.is_some() || row.is_some()) else {
             return;
         };
@@ -417,7 +418,7 @@ impl MqttService<'_> {
 
     /// Takes a subscription from its row, in a new term.
     pub(crate) fn load_subscription(&mut self, name: &str, filter: &str, row: SubscriptionRow) {
-        let Some(client) = self.mqtt.sessions.clients.get_mut(name) else {
+        let Some(client) = self.mqtt.sessions.clients.if_awake_mut(name) else {
             return;
         };
         client.subscriptions += 1;
@@ -440,7 +441,7 @@ impl MqttService<'_> {
     fn index_subscription(&mut self, name: &str, scope: &Scope<'_>, options: Option<Options>) -> bool {
         let sessions = &mut self.mqtt.sessions;
         if scope.group.is_some() {
-            if let Some(client) = sessions.clients.get_mut(name) {
+            if let Some(client) = sessions.clients.if_awake_mut(name) {
                 client.shares = true;
             }
             return false;
@@ -455,7 +456,7 @@ impl MqttService<'_> {
 
     /// Records in the routes of a client's shared subscriptions whether it is connected.
     pub(super) fn update_shared_routes(&mut self, name: &str, connected: bool, io: &mut Io<'_>) {
-        if !self.mqtt.sessions.is(name, |client| client.shares) {
+        if !self.client_is(name, io, |client| client.shares) {
             return;
         }
         for (filter, row) in self.subscriptions_of_client(name, "$share/", io) {
@@ -488,7 +489,7 @@ impl MqttService<'_> {
             self.engine.finish(transaction, io);
             self.want_records(name);
         }
-        let has_more = all.len() == ENDED_MAX as usize && self.mqtt.sessions.is(name, |it| it.subscriptions > 0);
+        let has_more = all.len() == ENDED_MAX as usize && self.client_is(name, io, |it| it.subscriptions > 0);
         !has_more && self.hand_on_remains(name, io)
     }
 
@@ -506,7 +507,7 @@ impl MqttService<'_> {
         let Some(count @ 1..) = self
             .mqtt
             .sessions
-            .client(name)
+            .read(self.engine, name, io)
             .map(|client| client.subscriptions.min(max))
         else {
             return Vec::new();

@@ -27,7 +27,8 @@ impl MqttService<'_> {
     /// Returns whether a CONNECT would end a connection, a session or the wait of a will. Its edge is then asked to
     /// confirm it, or it is refused for being older than the connection.
     pub(super) fn yield_connect(&mut self, new: (EdgeId, Conn), name: &str, connect: &Connect, io: &Io<'_>) -> bool {
-        let Some(client) = self.mqtt.sessions.clients.get(name).filter(|_| connect.yields) else {
+        self.mqtt.sessions.wake(self.engine, name, io);
+        let Some(client) = self.mqtt.sessions.clients.if_awake(name).filter(|_| connect.yields) else {
             return false;
         };
         let row = self
@@ -65,7 +66,7 @@ impl MqttService<'_> {
     /// A connection has answered its check, has ended, or `is_silent`: the connections that want its session go on.
     pub(super) fn end_check(&mut self, name: &str, is_silent: bool) {
         let sessions = &mut self.mqtt.sessions;
-        if let Some(client) = sessions.clients.get_mut(name) {
+        if let Some(client) = sessions.clients.if_awake_mut(name) {
             client.is_silent = is_silent;
         }
         let waiting = sessions.checks.remove(name).into_iter().flat_map(|check| check.waiting);

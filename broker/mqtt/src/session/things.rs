@@ -32,18 +32,18 @@ impl Listeners for Mqtt {
         let is_here = qualified(config, account.as_str(), topic).is_some_and(|topic| {
             let subscribers = sessions.subscriptions.matching_by_owner(&topic, &clients);
             let mut own = subscribers.take_while(|(client, ..)| client.starts_with(&clients));
-            own.any(|(client, ..)| sessions.is(client, Client::has_connection))
+            own.any(|(client, ..)| sessions.clients.is_awake_and(client, Client::has_connection))
         });
         is_here || sessions.fleets.directory.listens(account.as_str(), topic)
     }
 
     fn is_connected(&self, account: &BareJid) -> bool {
-        let mut clients = self.sessions.of_account(account.as_str());
+        let mut clients = self.sessions.clients.awake_of(account.as_str());
         clients.any(|(_, client)| client.has_connection())
     }
 
     fn profile_changes(&self, account: &BareJid) {
-        for (_, client) in self.sessions.of_account(account.as_str()) {
+        for (_, client) in self.sessions.clients.awake_of(account.as_str()) {
             client.known.set_profile(None);
         }
     }
@@ -54,7 +54,10 @@ impl Listeners for Mqtt {
 
     fn commands_change(&self, account: Option<&BareJid>) {
         self.sessions.has_commands.set(true);
-        for (_, client) in account.into_iter().flat_map(|it| self.sessions.of_account(it.as_str())) {
+        for (_, client) in account
+            .into_iter()
+            .flat_map(|it| self.sessions.clients.awake_of(it.as_str()))
+        {
             client.known.set_owes_no_answer(false);
         }
     }

@@ -236,7 +236,7 @@ impl MqttService<'_> {
         let recent = wills
             .term_began
             .saturating_sub(micros(self.engine.config().limits.asking_timeout));
-        let is_recent = !wills.inherited.is_empty() && sessions.is(name, |client| client.connection > recent);
+        let is_recent = !wills.inherited.is_empty() && self.client_is(name, io, |client| client.connection > recent);
         let inherited = wills.inherited.iter().filter(|_| is_recent);
         let effects = inherited.chain(wills.under_way.get(name));
         let shards = effects.filter(|(to, number)| !self.engine.has_done(*to, *number));

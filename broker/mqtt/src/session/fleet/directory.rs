@@ -151,7 +151,7 @@ impl MqttService<'_> {
         if !self.mqtt.sessions.fleets.contains(account_of(name)) && self.home_of(name).is_none() {
             return;
         }
-        let client = self.mqtt.sessions.clients.get(name);
+        let client = self.mqtt.sessions.wake(self.engine, name, io);
         let is_connected = client.map(|client| client.has_connection());
         let grace = if row.left_at == 0 {
             self.will_grace()
@@ -185,7 +185,7 @@ impl MqttService<'_> {
     ) {
         // A backup reads shards at different times, so it may have a session from before and after its move.
         if report.is_connected.is_some()
-            && self.mqtt.sessions.contains(name)
+            && self.has_session(name, io)
             && let Ok(client) = Jid::parse(name)
         {
             self.remove_clients(&client, io);

@@ -34,13 +34,14 @@ impl MqttService<'_> {
     /// The other shard in which a client without a session here is to have one, if any.
     pub(in super::super) fn referred_to(&self, name: &str, io: &Io<'_>) -> Option<ShardId> {
         let (sessions, account) = (&self.mqtt.sessions, account_of(name));
-        if sessions.contains(name) || self.home_of(name).is_some() {
+        if self.has_session(name, io) || self.home_of(name).is_some() {
             return None;
         }
         // A new fleet waits for all shards, so none begins while one has no leader.
         let becomes_fleet = || {
             let connected = sessions
-                .of_account(account)
+                .clients
+                .awake_of(account)
                 .filter(|(_, client)| client.has_connection());
             (sessions.count_of(account) >= SESSIONS_AT_HOME_MAX || connected.count() >= CONNECTED_AT_HOME_MAX)
                 && self.engine.feature_level() >= heronry_broker_engine::levels::FLEETS

@@ -102,8 +102,7 @@ impl MqttService<'_> {
     fn admit(&mut self, turn: &mut Turn, io: &mut Io<'_>) -> Result<Admitted, Reason> {
         let publish = &mut turn.publish;
         let has_relayed = |it: &Client| it.has_relayed(self.engine, publish, io);
-        let is_relayed =
-            !publish.message.properties.is_empty() && self.mqtt.sessions.is(&publish.publisher, has_relayed);
+        let is_relayed = !publish.message.properties.is_empty() && self.client_is(&publish.publisher, io, has_relayed);
         let needs_room = publish.message.needs_room() && !publish.repeat;
         if needs_room && self.engine.meter().is_full(self.engine.config(), &publish.publisher) {
             if is_relayed {

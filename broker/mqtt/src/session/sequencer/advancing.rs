@@ -111,7 +111,7 @@ impl MqttService<'_> {
 
     /// Lets no request of a connection begin until so many steps of the returned frame have ended.
     pub(in crate::session) fn hold_frames(&mut self, name: &str, steps: usize) -> Option<FrameRef> {
-        let client = (steps > 0).then(|| self.mqtt.sessions.client(name))??;
+        let client = (steps > 0).then(|| self.mqtt.sessions.clients.if_awake(name))??;
         let frames = self.mqtt.sequencer.open(name, client.connection);
         frames.running.push_back((0, Lane::Last, Running::new(steps)));
         Some(client.frame_ref(name, 0))
@@ -164,7 +164,7 @@ impl MqttService<'_> {
     fn answer_frame(&mut self, name: &str, (frame, lane): (u64, Lane), reasons: Vec<u8>, explanation: Option<String>) {
         let refusals = &mut self.mqtt.sessions.consuming.refusals;
         let explanation = explanation.or_else(|| (lane == Lane::Subscribe).then(|| refusals.remove(name))?);
-        if let Some(client) = self.mqtt.sessions.client(name).filter(|_| frame != 0) {
+        if let Some(client) = self.mqtt.sessions.clients.if_awake(name).filter(|_| frame != 0) {
             self.engine.defer(client.notice(Notice::Done(Done {
                 frame,
                 reasons,

@@ -41,7 +41,7 @@ impl MqttService<'_> {
     pub(super) fn await_repeats(&mut self, name: &str, filters: &[Filter], io: &mut Io<'_>) -> bool {
         let sessions = &self.mqtt.sessions;
         if sessions.unflushed.is_empty()
-            || !sessions.is(name, |client| client.subscriptions > 0)
+            || !self.client_is(name, io, |client| client.subscriptions > 0)
             || filters.iter().all(|it| self.is_subscribed(name, &it.filter, io))
         {
             return false;
@@ -91,7 +91,7 @@ impl MqttService<'_> {
             flushes: all,
             ..
         } = &mut self.mqtt.sequencer;
-        let client = clients.get(name).filter(|client| client.has_connection());
+        let client = clients.if_awake(name).filter(|client| client.has_connection());
         let is_early = io.now.0 < wills.term_began.max(*unheard_at) + REPEAT_TIME;
         let frames = frames.get(name);
         let may_repeat = |client: &Client| {

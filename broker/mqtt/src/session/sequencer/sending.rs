@@ -27,7 +27,7 @@ impl MqttService<'_> {
             flushes,
             ..
         } = &mut self.mqtt.sequencer;
-        let Some((client, frames)) = self.mqtt.sessions.clients.get_mut(name).zip(frames.get_mut(name)) else {
+        let Some((client, frames)) = self.mqtt.sessions.clients.if_awake_mut(name).zip(frames.get_mut(name)) else {
             frames.remove(name);
             return;
         };

@@ -56,7 +56,8 @@ impl MqttService<'_> {
         if let Some(client) = self
             .mqtt
             .sessions
-            .client(&frame_ref.client)
+            .clients
+            .if_awake(&frame_ref.client)
             .filter(|it| it.identity.grant().is_some())
         {
             question.identity = client.identity.clone();
