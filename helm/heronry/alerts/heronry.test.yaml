@@ -122,6 +122,19 @@ tests:
         eval_time: 70m
         exp_samples: [{labels: '{job="bad"}', value: 1}]
 
+  - name: HeronrySessionsUncopied
+    interval: 1m
+    input_series:
+      - {series: 'heronry_shard_sessions_uncopied{job="bad", instance="1"}', values: '0 40x20'}
+      - {series: 'heronry_shard_sessions_uncopied{job="bad", instance="2"}', values: '0x21'}
+      # Nodes are upgraded one after the other, and each new leader copies its sessions.
+      - {series: 'heronry_shard_sessions_uncopied{job="good", instance="1"}', values: '9000x6 0x1 9000x6 0x6'}
+      - {series: 'heronry_shard_sessions_uncopied{job="good", instance="2"}', values: '0x5 9000x6 0x1 9000x6'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="HeronrySessionsUncopied", alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{job="bad"}', value: 1}]
+
   - name: HeronrySplitStuck
     interval: 1m
     input_series:

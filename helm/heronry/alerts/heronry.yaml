@@ -85,6 +85,17 @@ groups:
           description: Nodes of {{ $labels.job }} that should not fail together share a machine.
           runbook_url: docs/runbook.md#heronrycriticalmachine
 
+      # After a failover, idle sessions are copied in the background.
+      - alert: HeronrySessionsUncopied
+        expr: sum by (namespace, job, instance) (heronry_shard_sessions_uncopied) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: XMPP sessions would not survive the death of one machine
+          description: "{{ $labels.instance }} leads {{ $value }} sessions that have no copy on another machine or in another zone."
+          runbook_url: docs/runbook.md#heronrysessionsuncopied
+
       - alert: HeronrySplitStuck
         expr: avg by (namespace, job) (heronry_split_under_way) >= 0.5
         for: 30m
