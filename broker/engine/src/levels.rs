@@ -301,5 +301,7 @@ pub const UNIQUE_LABELS: u32 = 30;
 
 // Level 31
 
+/// Migrations, and the rows that they fill.
+pub const MIGRATIONS: u32 = 31;
 /// After a failover, idle connections stay silent until they act or their leader asks for them.
 pub const LAZY_ATTACHMENT: u32 = 31;

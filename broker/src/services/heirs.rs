@@ -34,6 +34,7 @@ pub(crate) fn heirs(config: &Config, table: Table, rest: &[u8], value: Option<&V
         Table::AccessList
         | Table::DelegatedInfo
         | Table::Domain
+        | Table::Migration
         | Table::Notice
         | Table::Policy
         | Table::PubsubDeparting

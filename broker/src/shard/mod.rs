@@ -46,9 +46,9 @@ pub use crate::services::place::place_of;
 pub use heronry_broker_engine::engine::{
     AccessLists, Account, AccountFacts, Act, Administer, Administered, Audit, BatchNo, BusyEntity, Config, Conflict,
     Creators, Event, Existing, FEATURE_LEVEL, Findings, HOPS_MAX, HeldToken, INSPECTION_LEVEL, Imported,
-    ImportedAccount, Inspect, Inspection, Io, IqFromStrangers, Lane, Limits, Listed, Loss, OPERATOR_RESOURCE, Output,
-    Phase, RefusalReason, Relief, Restore, SUCCESSION_LEVEL, Scan, SessionInfo, ShardMap, Stats, Stop, SubscribersOf,
-    Subscription, TraceStep, Will, accounts_beginning, accounts_of,
+    ImportedAccount, Inspect, Inspection, Io, IqFromStrangers, Lane, Limits, Listed, Loss, Migration,
+    OPERATOR_RESOURCE, Output, Phase, RefusalReason, Relief, Restore, SUCCESSION_LEVEL, Scan, SessionInfo, ShardMap,
+    Stats, Stop, SubscribersOf, Subscription, TraceStep, Will, accounts_beginning, accounts_of,
 };
 pub use heronry_broker_engine::tables::{RestorePlace, UnknownRow};
 

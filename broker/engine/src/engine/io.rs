@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Administered, Audit, BatchNo, Scan};
+use super::{Administered, Audit, BatchNo, Migration, Scan};
 use crate::actors::Order;
 use crate::federation::Pair;
 use crate::link::{EdgeId, ShardId, Term, ToEdge, ToPeer, ToReplica};
@@ -250,6 +250,8 @@ pub struct Stats {
     pub actor_bytes: usize,
     /// Requests to these actors that have no reply yet.
     pub actor_requests: usize,
+    /// For each of [`Migration::ALL`], the leading shards that have not finished it.
+    pub unmigrated: [usize; Migration::ALL.len()],
 }
 
 /// An activity of the things service, for metrics.

@@ -20,6 +20,7 @@
 //! - Accounts: [`account`] has roster, presence and extensions. [`rights`] decides what an account may do.
 //! - Other shards: [`shards`] has messages and answers, [`durable`] exactly-once effects, and [`shared`] the rows that every
 //!   shard has. [`split`] cuts the shard into its successors.
+//! - Upgrades: [`migrations`] derives new kinds of rows from those of earlier versions.
 //! - Streams: [`streams`] has the catalogs and the ends of the parts, and appends records.
 //! - Other domains: [`foreign`] routes to [`component`] connections and to the queues of [`federation`].
 //! - Load: [`actors`] gives busy entities an actor, and [`overload`] sheds load.
@@ -37,6 +38,7 @@ pub mod foreign;
 pub mod hooks;
 mod io;
 pub(crate) mod lifecycle;
+mod migrations;
 pub(crate) mod operations;
 mod overload;
 #[cfg(feature = "testkit")]
@@ -95,6 +97,7 @@ pub use shared::owners;
 pub use actors::BusyEntity;
 pub use commits::pipeline::BatchNo;
 pub use io::{Activity, Event, Io, Output, Stats};
+pub use migrations::{Migration, OldRows};
 pub use operations::audit::{Act, Audit};
 pub use operations::backlog::{HOPS_MAX, Lane};
 pub use operations::inspection::{AccountFacts, Findings, Inspect, Inspection, SubscribersOf, Subscription, Will};
@@ -233,6 +236,7 @@ pub struct Engine {
     copies: copies::Copies,
     /// The copies that this replica holds for another leader.
     held_copies: copies::HeldCopies,
+    migrations: migrations::Migrations,
     /// How far a split is.
     split: split::Splitting,
     /// The cluster's feature level, which decides whether rows and messages that older versions do not know may be
@@ -306,6 +310,7 @@ impl Engine {
             carried_over: CarriedOver::default(),
             copies: copies::Copies::default(),
             held_copies: copies::HeldCopies::default(),
+            migrations: migrations::Migrations::default(),
             split: split::Splitting::default(),
             feature_level,
         }
@@ -372,6 +377,7 @@ impl Engine {
             restoring: self.restoring && !self.is_dormant() && self.is_leading(),
             restores_domain: self.restores_domain() && self.is_leading(),
             shedding: self.overload.is_shedding && self.is_leading(),
+            unmigrated: self.unmigrated(),
             ..Stats::default()
         }
     }

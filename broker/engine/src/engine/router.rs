@@ -406,6 +406,7 @@ impl<H: Hooks> Router<'_, H> {
                 self.engine.announce_to_edges(io);
                 self.tick_unheard(io);
                 self.engine.copy_slice(io);
+                self.engine.begin_migrations(io);
                 self.expire_forwards(io);
                 self.resume_overdue(io);
                 self.engine.tick_federation(io);
@@ -526,6 +527,7 @@ impl<H: Hooks> Router<'_, H> {
         self.engine.connections = super::lifecycle::connections::Connections::default();
         self.engine.actors.forget();
         self.engine.split = split::Splitting::default();
+        self.engine.migrations = super::migrations::Migrations::default();
         self.engine.standby.ends_after = None;
         self.engine.meter = crate::quotas::Meter::new(&self.engine.config);
         *self.hooks = H::default();

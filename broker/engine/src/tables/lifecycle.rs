@@ -177,7 +177,7 @@ impl Table {
             | Self::PubsubSubscriber
             | Self::PubsubFollowed => OnRestore::MadeAnew,
             Self::OutboxLast | Self::InboxLast | Self::Restored | Self::PubsubDeadline => OnRestore::BeginsAnew,
-            Self::Split | Self::Standby | Self::Holder => OnRestore::BeginsAnew,
+            Self::Split | Self::Standby | Self::Holder | Self::Migration => OnRestore::BeginsAnew,
             Self::ThingDevice
             | Self::ThingRecord
             | Self::ThingRules
@@ -330,6 +330,7 @@ impl Table {
             | Self::DelegatedInfo
             | Self::Deadline
             | Self::Restored
+            | Self::Migration
             | Self::Split
             | Self::Standby
             | Self::Holder

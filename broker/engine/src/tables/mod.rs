@@ -323,6 +323,8 @@ pub enum Table {
     PushPending = 161,
     /// (time, id): when it is repeated or given up. Written likewise.
     PushDeadline = 162,
+    /// (migration): how far it is. Written by the shard.
+    Migration = 163,
     /// Which backup the shard restores or has restored, and how far that is. Written by the shard.
     Restored = 132,
     /// (component, disco node): its disco#info for a namespace that is delegated to it (XEP-0355 §7.2). Written by the

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::{Bound, Range};
 
+use crate::engine::Migration;
 use crate::tables::Table;
 use heronry_rows::{Batch, Key, Rows, RowsError, Value};
 
@@ -33,6 +34,12 @@ impl Disk {
             rows: self.rows.extract_if(.., |key, _| is_given(key)).collect(),
             unreadable: self.unreadable,
         }
+    }
+
+    /// Deletes the rows that versions before the migrations do not have.
+    pub fn undo_migrations(&mut self) {
+        let is_new = |table| table == Table::Migration || Migration::ALL.iter().any(|it| it.tables().contains(&table));
+        self.rows.retain(|key, _| !Table::of_key(key).is_some_and(is_new));
     }
 
     /// The size of all keys and values.

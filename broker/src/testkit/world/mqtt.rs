@@ -9,6 +9,7 @@ use super::World;
 use super::edges::Socket;
 use crate::edge::{Connection, mqtt};
 use crate::testkit::network::{Parcel, Party};
+use heronry_broker_engine::levels;
 use heronry_broker_engine::link::{Conn, EdgeId, ShardId};
 use heronry_broker_engine::tables::Table;
 use heronry_mqtt::{Ack, Connect, Framer, Packet, Publish, QoS};
@@ -205,8 +206,12 @@ impl World {
         &self.shard_config
     }
 
-    /// Gives all shards a feature level. A lower one takes new leaders.
+    /// Gives all shards a feature level. A lower one takes new leaders, and the rows of migrations that it does not know.
     pub fn set_level(&mut self, level: u32) {
+        if level < levels::MIGRATIONS && self.shard_config.feature_level >= levels::MIGRATIONS {
+            while self.step() {}
+            self.hosts.iter_mut().for_each(|host| host.disk.undo_migrations());
+        }
         let is_lower = level < std::mem::replace(&mut self.shard_config.feature_level, level);
         for shard in 0..self.hosts.len() {
             self.hosts[shard].shard.set_feature_level(level);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use heronry_broker::{
     link::Origin,
-    shard::{Event, Loss, RefusalReason, Stats},
+    shard::{Event, Loss, Migration, RefusalReason, Stats},
 };
 use heronry_node_telemetry::metrics::{KINDS, kind_index};
 use heronry_storage::{Metric, often};
@@ -127,6 +127,11 @@ pub const METRICS: &[Metric] = &[
         "heronry_shard_sessions_uncopied",
         "Resumable XMPP sessions whose edge fails together with this node, their leader, and that have no copy at a third",
     ),
+    Metric::gauge(
+        "heronry_shard_migrations_unfinished",
+        "Shards that this node leads and that have not finished converting the rows of an earlier version",
+    )
+    .with(&[("migration", "a fixed list, such as `subscriptions`")]),
     Metric::gauge("heronry_component_connections", "Connections of the components whose shards this node leads"),
     Metric::gauge("heronry_component_disconnected", "Those components that have no connection"),
     Metric::counter("heronry_component_stanzas_total", "Stanzas routed to and from components")
@@ -352,6 +357,9 @@ pub(super) fn sums(sums: &Stats) {
     gauge!("heronry_shard_sessions", "state" => "detached").set(sums.detached as f64);
     gauge!("heronry_shard_session_copies").set(sums.copies as f64);
     gauge!("heronry_shard_sessions_uncopied").set(sums.uncopied as f64);
+    for (migration, shards) in Migration::ALL.iter().zip(sums.unmigrated) {
+        gauge!("heronry_shard_migrations_unfinished", "migration" => migration.name()).set(shards as f64);
+    }
     gauge!("heronry_component_connections").set(sums.component_connections as f64);
     gauge!("heronry_component_disconnected").set(sums.components_disconnected as f64);
     gauge!("heronry_shard_forwards").set(sums.forwards as f64);

@@ -220,6 +220,9 @@ impl Statuses {
             sums.components_disconnected += stats.components_disconnected;
             sums.copies += stats.copies;
             sums.uncopied += stats.uncopied;
+            for (sum, shards) in sums.unmigrated.iter_mut().zip(stats.unmigrated) {
+                *sum += shards;
+            }
             sums.forwards += stats.forwards;
             sums.actor_bytes += stats.actor_bytes;
             sums.actor_requests += stats.actor_requests;

@@ -161,6 +161,7 @@ impl<H: Hooks> Router<'_, H> {
         let rows = expected.over(io.rows);
         let io = &io.reading(&rows);
         self.engine.load_split(io)?;
+        self.engine.load_migrations(io)?;
         self.engine.load_holder(io)?;
         self.read_domains(io)?;
         self.read_policies(io)?;
@@ -206,6 +207,8 @@ impl<H: Hooks> Router<'_, H> {
                     loading
                         .tables
                         .extend(loading.of_slots.iter().rev().map(|table| start_of(slot, *table)));
+                } else {
+                    self.engine.migrations.empty_slots += 1;
                 }
                 continue;
             };

@@ -101,6 +101,7 @@ impl<H: Hooks> Router<'_, H> {
     /// Begins to lead, with the unfinished work of former terms.
     fn take_over(&mut self, caught_up: CatchingUp, io: &mut Io<'_>) {
         self.engine.take_over_copying(io);
+        self.engine.begin_migrations(io);
         self.engine.begin_copies(io);
         let limits = &self.engine.config.limits;
         if self.engine.sessions.len() > 0 {
