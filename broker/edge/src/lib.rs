@@ -10,6 +10,7 @@
 //!
 //! A connection knows the slot of its address and no shard. So a [split](heronry_broker_engine::split) is a new leader of that slot.
 
+mod attaching;
 pub mod bosh;
 mod bound;
 mod changing;
@@ -26,17 +27,17 @@ mod redemption;
 pub mod server_stream;
 mod silence;
 
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use attaching::{Activity, Attach};
 pub use config::{Config, EdgeLimits, Patience};
 pub use outside::{Judged, Verdict, Verified, Verify};
 
 use bound::Bound;
 use heronry_broker_engine::devices::{Cause, Incident, IncidentKind};
 use heronry_broker_engine::engine::session::REMEMBER;
-use heronry_broker_engine::link::{Attachment, Conn, Finding, ShardId, Term, ToEdge, ToShard};
+use heronry_broker_engine::link::{Conn, Finding, ShardId, Term, ToEdge, ToShard};
 use heronry_xmpp::jid::{self, BareJid};
 use heronry_xmpp::random::Random;
 use heronry_xmpp::sasl::{ChannelBindings, Condition, Mechanism, PasswordDone, PasswordJob, Relayed, ScramKeys};
@@ -194,16 +195,6 @@ enum State {
     /// It speaks MQTT, in whichever phase.
     Mqtt(Box<mqtt::Client>),
     Over,
-}
-
-/// What a connection has to say when a shard gets a new leader.
-pub enum Attach {
-    /// A session of it.
-    Session(Box<Attachment>),
-    /// A request to it that is not answered.
-    Asking(Conn),
-    /// Nothing.
-    Nothing,
 }
 
 impl Connection {
@@ -534,45 +525,6 @@ impl Connection {
             (State::Detaching { bound, .. }, message) => bound.note(&message),
             (State::Mqtt(client), message) => client.from_shard(message, io),
             (State::Over, _) => {}
-        }
-    }
-
-    /// Whether the shard with these slots is the one that it has to do with.
-    pub fn is_in(&self, slots: &Range<u16>) -> bool {
-        self.slot().is_some_and(|slot| slots.contains(&slot))
-    }
-
-    /// The shard with these slots has a new leader: what this connection holds of it.
-    pub fn attach(&mut self, slots: &Range<u16>) -> Attach {
-        if !self.is_in(slots) {
-            return Attach::Nothing;
-        }
-        match &mut self.state {
-            State::Negotiating(negotiating) | State::Leaving(negotiating) if negotiating.asks_for_a_session() => {
-                Attach::Asking(self.conn)
-            }
-            State::Bound(bound) | State::Detaching { bound, .. } => {
-                Attach::Session(Box::new(bound.attachment(self.conn)))
-            }
-            State::Mqtt(client) => client.attach(),
-            _ => Attach::Nothing,
-        }
-    }
-
-    /// The new leader of the shard with these slots has caught up: what is unanswered is sent again.
-    pub fn leading(&mut self, slots: &Range<u16>, io: &mut Io<'_>) {
-        if !self.is_in(slots) {
-            return;
-        }
-        match &mut self.state {
-            State::Negotiating(negotiating) | State::Leaving(negotiating) => negotiating.ask_again(io),
-            State::Bound(bound) => bound.submit_again(self.conn, io),
-            State::Mqtt(client) => client.leading(io),
-            State::Detaching { bound, clean } => {
-                bound.submit_again(self.conn, io);
-                bound.say_detached(self.conn, *clean, io);
-            }
-            State::Over => {}
         }
     }
 

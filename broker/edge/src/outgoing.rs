@@ -277,6 +277,11 @@ impl Outgoing {
             || !self.in_flight.voided.is_empty()
     }
 
+    /// Whether all that was written is released, and the shard has been told.
+    pub(super) fn is_idle(&self) -> bool {
+        self.in_flight.queue.is_empty() && !self.has_news()
+    }
+
     /// Whether a sender may be waiting to hear that its stanza has come here.
     pub(super) fn has_received_news(&self) -> bool {
         self.reported_received != self.received || !self.in_flight.voided.is_empty()

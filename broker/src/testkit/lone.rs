@@ -10,7 +10,7 @@ use super::step;
 use crate::edge::{self, Attach, Connection, Shards, mqtt};
 use crate::shard::{self, Account, Administer, BatchNo, Config, Event, Output, Scan, Shard};
 use heronry_broker_engine::federation::{Pair, Report};
-use heronry_broker_engine::link::{Conn, Delivery, EdgeId, ShardId, Term, ToEdge, ToShard};
+use heronry_broker_engine::link::{Call, Conn, Delivery, EdgeId, Lazy, ShardId, Term, ToEdge, ToShard};
 use heronry_broker_engine::tables::SHARD_SLOTS;
 use heronry_broker_engine::testkit::Disk;
 use heronry_broker_engine::testkit::Seed;
@@ -32,6 +32,8 @@ pub struct Lone {
     shard_config: Arc<Config>,
     edge_config: Arc<edge::Config>,
     roster_relation: LoggedIn,
+    /// The shard has said a lazy `Lead`, and awaits the answer to its `Leading`.
+    is_lazy: bool,
     /// How often the process has been started.
     starts: u64,
     /// Edges of former starts that the shard has not been told of.
@@ -140,6 +142,7 @@ impl Lone {
                 limits,
                 location: None,
             }),
+            is_lazy: false,
             roster_relation: LoggedIn::default(),
             starts: 1,
             dead: Vec::new(),
@@ -526,7 +529,9 @@ impl Lone {
 
     fn from_shard(&mut self, term: Term, message: ToEdge) {
         match &message {
-            ToEdge::Lead { .. } => {
+            // This edge has all its connections attach at once.
+            ToEdge::Lead { lazy, .. } => {
+                self.is_lazy = *lazy != Lazy::NONE;
                 self.roster_relation = LoggedIn { term, leads: false };
                 let (mut sessions, mut asking) = (Vec::new(), Vec::new());
                 for stranger in self.strangers.values_mut() {
@@ -546,9 +551,25 @@ impl Lone {
                     self.with_connection(conn, |connection, io| connection.leading(&(0..SHARD_SLOTS), io));
                     self.feed(conn);
                 }
+                if std::mem::take(&mut self.is_lazy) {
+                    self.to_shard.push_back((term, ToShard::Answered(Call::Leading)));
+                }
                 return;
             }
             _ if term != self.roster_relation.term => return,
+            ToEdge::Pull(conns) => {
+                let mut gone = conns.clone();
+                for conn in conns {
+                    if self.strangers.contains_key(conn) {
+                        self.with_connection(*conn, |connection, io| {
+                            if connection.pulled(&(0..SHARD_SLOTS), io) {
+                                gone.retain(|it| it != conn);
+                            }
+                        });
+                    }
+                }
+                return self.to_shard.push_back((term, ToShard::Gone(gone)));
+            }
             _ => {}
         }
         let conn = match &message {
@@ -587,7 +608,12 @@ impl Lone {
             | ToEdge::Detached { conn }
             | ToEdge::Declined { conn }
             | ToEdge::Close { conn, .. } => *conn,
-            ToEdge::Lead { .. } | ToEdge::Leading | ToEdge::Progressing | ToEdge::Dial(_) => return,
+            ToEdge::Lead { .. }
+            | ToEdge::Leading
+            | ToEdge::Pull(_)
+            | ToEdge::RollCall { .. }
+            | ToEdge::Progressing
+            | ToEdge::Dial(_) => return,
         };
         if !self.strangers.contains_key(&conn) {
             return self.to_servers.push(message);

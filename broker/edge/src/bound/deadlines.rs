@@ -24,7 +24,8 @@ impl Bound {
             self.tell(conn, io);
         }
         if let Some(repeats) = self.repeats.as_mut().filter(|it| it.is_stale(io.elapsed)) {
-            match io.has_long_waits() {
+            // A leader to which it has not attached may still have the rows of these deliveries.
+            match io.has_long_waits() || io.shards.leading(self.slot).is_none() {
                 true => repeats.prolong(io.elapsed),
                 false => self.repeats = None,
             }

@@ -18,7 +18,7 @@ use super::silence::Silence;
 use super::{Config, EdgeLimits, End, Io, Output};
 use heronry_broker_engine::devices::{Cause, Incident};
 use heronry_broker_engine::engine::session::{GIVEN_MAX, Repeats};
-use heronry_broker_engine::lazy_box::LazyBox;
+use heronry_broker_engine::lazy_box::{Idle, LazyBox};
 use heronry_broker_engine::link::{
     Addressee, Attachment, Binding, Conn, Delivery, Finding, Origin, SessionFlags, SessionId, ToEdge, ToShard,
 };
@@ -426,6 +426,11 @@ impl Bound {
             };
             self.send(detach, io);
         }
+    }
+
+    /// Whether a new leader can do without it. Presence that is held for an inactive device does not count.
+    pub(super) fn is_idle(&self) -> bool {
+        self.pending.is_idle() && self.outgoing.is_idle() && !self.is_mute() && !self.is_component()
     }
 
     pub(super) fn attachment(&mut self, conn: Conn) -> Attachment {

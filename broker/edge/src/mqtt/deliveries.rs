@@ -174,6 +174,11 @@ impl Deliveries {
         true
     }
 
+    /// Whether none is open, and the client has been sent no record.
+    pub(super) fn is_idle(&self) -> bool {
+        self.open.is_none()
+    }
+
     /// The records of consumers, if the client has been sent any.
     pub(super) fn records(&mut self) -> Option<&mut Records> {
         self.open.as_mut()?.records.as_deref_mut()

@@ -424,6 +424,19 @@ impl Client {
         self.session().map_or(Attach::Nothing, |_| Attach::Asking(self.conn))
     }
 
+    pub(super) fn is_idle(&self) -> bool {
+        self.session().is_some_and(Session::is_idle)
+    }
+
+    /// See [`Connection::pulled`].
+    pub(super) fn pulled(&mut self, io: &mut Io<'_>) -> bool {
+        let (Phase::Session(session), mut cx) = self.parts(io) else {
+            return false;
+        };
+        session.resume(&mut cx);
+        true
+    }
+
     pub(super) fn leading(&mut self, io: &mut Io<'_>) {
         match self.parts(io) {
             (Phase::Login(login), mut cx) => login.ask_again(&mut cx),
@@ -453,8 +466,7 @@ impl Client {
         let error = match &self.phase {
             Phase::Login(login) => login.timed_out(io),
             Phase::Session(session) if !self.writer.is_closed() => session.timed_out(io.elapsed),
-            // The next leader will find the connection gone.
-            _ => return self.forget(io),
+            _ => return,
         };
         if error.reason == Reason::KEEP_ALIVE_TIMEOUT
             && let (Phase::Session(session), mut cx) = self.parts(io)

@@ -559,7 +559,7 @@ impl Session {
         }
         match self.unconfirmed_terms() {
             Some(terms) => self.send(0, true, terms.action(true, cx.io.elapsed), cx),
-            None => self.tell(Action::Resume(self.deliveries.last_seq), cx),
+            None => self.resume(cx),
         }
         self.excuse_silence(cx.io.elapsed);
         let mut requests = std::mem::take(&mut self.requests);
@@ -570,6 +570,21 @@ impl Session {
         if let Some(disconnect) = self.pending_disconnect() {
             self.tell(Action::Disconnect(disconnect), cx);
         }
+    }
+
+    /// Says that the connection lasts, unless its CONNECT is unanswered.
+    pub(super) fn resume(&self, cx: &mut Context<'_, '_>) {
+        if self.unconfirmed_terms().is_none() {
+            self.tell(Action::Resume(self.deliveries.last_seq), cx);
+        }
+    }
+
+    /// Whether neither side waits for the other.
+    pub(super) fn is_idle(&self) -> bool {
+        self.transition.is_none()
+            && self.requests.waiting_since().is_none()
+            && self.deliveries.is_idle()
+            && self.flush_at.is_none()
     }
 
     fn unconfirmed_terms(&self) -> Option<&Terms> {
@@ -618,15 +633,14 @@ impl Session {
     }
 
     pub(super) fn deadline(&self, limits: &EdgeLimits) -> Option<Duration> {
-        if self.pending_disconnect().is_some() && self.has_will {
-            // However long there is no leader: only this edge knows whether the will is to be published.
+        if self.pending_disconnect().is_some() {
+            // However long there is no leader: the next one takes a silent connection for an idle one.
             return None;
         }
         let transition = self.transition.as_ref().map(|transition| transition.since);
         let waiting = transition.max(self.requests.waiting_since());
         let orphaned_at = waiting.map(|since| since + limits.orphan_timeout);
-        let tenure = self.tenure.as_ref().filter(|_| self.pending_disconnect().is_none());
-        let expires_at = tenure.and_then(|tenure| tenure.expiry.deadline());
+        let expires_at = self.tenure.as_ref().and_then(|tenure| tenure.expiry.deadline());
         [orphaned_at, self.silent_at(), expires_at].into_iter().flatten().min()
     }
 

@@ -236,6 +236,7 @@ impl<H: Hooks> Router<'_, H> {
                 self.attach_unheard(edge, &asking, last, io);
                 self.attach_late(edge, sessions, io);
             }
+            ToShard::Answered(_) | ToShard::Gone(_) => {}
         }
     }
 

@@ -184,15 +184,51 @@ pub enum ToShard {
         /// The request.
         request: Box<mqtt::Request>,
     },
-    /// The answer to [`ToEdge::Lead`]: everything this edge holds of the shard.
+    /// What connections hold of the shard. Each attaches once after a [`ToEdge::Lead`], before its other messages.
     Attach {
         /// Its sessions, a part of them.
         sessions: Vec<Attachment>,
         /// Connections that wait for an answer to bind or resume, and will ask again.
         asking: Vec<Conn>,
-        /// Whether this is the last part.
+        /// Whether all connections of the edge have attached now.
         last: bool,
     },
+    /// The connections that were called have spoken, and others have not. Only after a [lazy](Lazy) `Lead`.
+    Answered(Call),
+    /// The edge does not have these connections, which were pulled or sent a delivery. Only after a [lazy](Lazy) `Lead`.
+    Gone(Vec<Conn>),
+}
+
+/// The protocols whose idle connections stay silent after a [`ToEdge::Lead`], until they act or are asked for. None
+/// below [feature level 31](crate::levels::LAZY_ATTACHMENT).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Lazy {
+    /// XMPP clients. Components and other servers always attach at once.
+    pub xmpp: bool,
+    /// MQTT clients.
+    pub mqtt: bool,
+}
+
+impl Lazy {
+    /// All connections attach at once.
+    pub const NONE: Self = Self {
+        xmpp: false,
+        mqtt: false,
+    };
+
+    /// Only busy connections attach at once.
+    pub const ALL: Self = Self { xmpp: true, mqtt: true };
+}
+
+/// What [`ToShard::Answered`] answers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Call {
+    /// [`ToEdge::Lead`]: the busy connections have attached, and all of a protocol that is not lazy.
+    Lead,
+    /// [`ToEdge::Leading`]: those connections have also repeated their requests.
+    Leading,
+    /// [`ToEdge::RollCall`]: the credit is used up.
+    RollCall,
 }
 
 /// The result of an edge's checks of a stanza, which the shard takes in the order of frames.
@@ -313,9 +349,19 @@ pub enum ToEdge {
         /// The number of shards by which the shard evaluates; 0 before the first split. An edge that knows fewer takes this
         /// map first, and one that knows more does not attach.
         shards: u16,
+        /// Which idle connections stay silent.
+        lazy: Lazy,
     },
-    /// All edges have attached: repeat the unanswered requests, then continue.
+    /// The shard serves: repeat the unanswered requests, then continue.
     Leading,
+    /// These connections attach now, unless they have. An MQTT client resumes in any case. Only after a [lazy](Lazy) `Lead`.
+    Pull(Vec<Conn>),
+    /// The next connections attach, unless they have. Answered by [`ToShard::Answered`], or by the last
+    /// [`ToShard::Attach`] when none is left. Only after a [lazy](Lazy) `Lead`.
+    RollCall {
+        /// How many at most.
+        credit: u32,
+    },
     /// Some shard is slow, and this one makes progress: the time-outs of what waits for it begin anew. Not below feature
     /// level 30.
     Progressing,
@@ -423,7 +469,23 @@ pub enum ToEdge {
     },
 }
 
+impl ToEdge {
+    /// Whether an edge says [`ToShard::Gone`] if it does not have the connection. Other messages often cross an end.
+    pub fn needs_connection(&self) -> bool {
+        match self {
+            Self::Mqtt { notice, .. } => matches!(**notice, mqtt::Notice::Deliver(_) | mqtt::Notice::Check(())),
+            message => matches!(message, Self::Deliver { .. }),
+        }
+    }
+}
+
 impl ToShard {
+    /// Whether the edge says it for its connections together, so that it takes none of their room at the shard.
+    #[inline]
+    pub fn is_of_attaching(&self) -> bool {
+        matches!(self, Self::Attach { .. } | Self::Answered(_) | Self::Gone(_))
+    }
+
     /// In a request for a session, the place for the other end of the connection, which only the owner of the socket knows.
     #[inline]
     pub fn remote_mut(&mut self) -> Option<&mut Option<Box<Remote>>> {

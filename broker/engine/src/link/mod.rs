@@ -32,7 +32,9 @@ pub(crate) use delivery::shared;
 pub use delivery::{Addressee, Delivery, Fanout, Recipient, Serial};
 pub use durable::Durable;
 pub use durable::{ROOM_DISPATCH_ROW, is_room_effect};
-pub use edge::{Attachment, Binding, Finding, Interests, Managed, ResumeRefused, SessionFlags, ToEdge, ToShard};
+pub use edge::{
+    Attachment, Binding, Call, Finding, Interests, Lazy, Managed, ResumeRefused, SessionFlags, ToEdge, ToShard,
+};
 pub use peer::FrameId;
 pub use peer::{Forward, Knowledge, LastItemsRequest, PresenceBroadcast, RelationQuery, ToPeer, ToReplica, UnderWay};
 

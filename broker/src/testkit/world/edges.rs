@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::World;
-use crate::edge::{self, Attach, Connection, Shards};
+use super::attaching::{Attaching, View};
+use crate::edge::{self, Connection, Shards};
 use crate::shard::ShardMap;
 use crate::testkit::device::Wish;
 use crate::testkit::network::{Parcel, Party};
-use heronry_broker_engine::link::{Conn, EdgeId, NodeId, ShardId, Term, ToEdge, ToShard};
+use heronry_broker_engine::link::{Conn, EdgeId, NodeId, ShardId, Term, ToEdge};
 use heronry_xmpp::sasl::PasswordJob;
 use heronry_xmpp::xml::Framer;
 
@@ -31,6 +32,7 @@ pub(super) struct EdgeHost {
     pub(super) elsewhere: BTreeSet<ShardId>,
     pub(super) map: ShardMap,
     has_peers: bool,
+    pub(super) attaching: Attaching,
 }
 
 pub(super) struct Socket {
@@ -105,6 +107,7 @@ impl World {
             progressed: BTreeMap::new(),
             map: map.clone(),
             has_peers: !self.shard_config.alone,
+            attaching: Attaching::default(),
         });
     }
 
@@ -154,8 +157,9 @@ impl World {
         };
         let (mut bytes, mut out) = (Vec::new(), Vec::new());
         self.connection_steps += 1;
+        let view = View::of(edge, conn);
         let mut io = edge::Io {
-            shards: edge,
+            shards: &view,
             elapsed: self.elapsed,
             random: &mut self.seed,
             bytes: &mut bytes,
@@ -170,7 +174,7 @@ impl World {
             socket.connection.written(total, &mut io);
         }
         socket.taken = total;
-        let id = edge.id;
+        let (id, wants_leader) = (edge.id, view.wants_leader());
         if let Some((device, number)) = socket.peer.filter(|_| !bytes.is_empty()) {
             self.network
                 .send(Party::Edge(id), Party::Device(device), Parcel::Bytes(number, bytes));
@@ -220,6 +224,9 @@ impl World {
             && !forget
         {
             edge.connections.insert(conn, socket);
+        }
+        if wants_leader {
+            self.catch_up(place, conn);
         }
         for job in jobs {
             self.hash(place, conn, *job);
@@ -271,7 +278,7 @@ impl World {
 
     pub(super) fn from_shard(&mut self, place: usize, shard: ShardId, term: Term, message: ToEdge) {
         let Some(edge) = &mut self.edges[place] else { return };
-        if matches!(message, ToEdge::Lead { shards } if !edge.follows(shards)) {
+        if matches!(message, ToEdge::Lead { shards, .. } if !edge.follows(shards)) {
             return;
         }
         if matches!(message, ToEdge::Lead { .. }) {
@@ -301,30 +308,22 @@ impl World {
             _ => {}
         }
         match message {
-            ToEdge::Lead { .. } => self.attach(place, shard, term),
-            ToEdge::Leading => {
-                let slots = edge.map.slots_of(shard);
-                for conn in self.conns(place) {
-                    self.with_connection(place, conn, |connection, io| connection.leading(&slots, io));
-                    self.feed(place, conn);
-                }
-            }
+            ToEdge::Lead { lazy, .. } => self.attach(place, shard, lazy),
+            ToEdge::Leading => self.leading(place, shard),
+            ToEdge::Pull(conns) => self.pull(place, shard, conns),
+            ToEdge::RollCall { credit } => self.roll_call(place, shard, credit),
             ToEdge::Progressing => {
                 edge.progressed.insert(shard, self.elapsed);
                 edge.leaderless.remove(&shard);
             }
             ToEdge::Accepted(accepted) => {
                 for (conn, up_to) in accepted {
-                    let message = ToEdge::Accepted(vec![(conn, up_to)]);
-                    self.with_connection(place, conn, |connection, io| connection.from_shard(message, io));
-                    self.feed(place, conn);
+                    self.tell_connection(place, shard, conn, ToEdge::Accepted(vec![(conn, up_to)]));
                 }
             }
             ToEdge::Fanout(fanout) => {
                 for (conn, delivery) in fanout.deliveries() {
-                    let message = ToEdge::Deliver { conn, delivery };
-                    self.with_connection(place, conn, |connection, io| connection.from_shard(message, io));
-                    self.feed(place, conn);
+                    self.tell_connection(place, shard, conn, ToEdge::Deliver { conn, delivery });
                 }
             }
             ToEdge::MqttFanout(fanout) => {
@@ -346,10 +345,7 @@ impl World {
             | ToEdge::Deliver { conn, .. }
             | ToEdge::Mqtt { conn, .. }
             | ToEdge::Detached { conn }
-            | ToEdge::Close { conn, .. } => {
-                self.with_connection(place, conn, |connection, io| connection.from_shard(message, io));
-                self.feed(place, conn);
-            }
+            | ToEdge::Close { conn, .. } => self.tell_connection(place, shard, conn, message),
         }
     }
 
@@ -359,29 +355,6 @@ impl World {
         if let Some((known, leads)) = edge.and_then(|edge| edge.terms.get_mut(&shard)) {
             *leads &= *known != term;
         }
-    }
-
-    fn attach(&mut self, place: usize, shard: ShardId, term: Term) {
-        let Some(edge) = &mut self.edges[place] else { return };
-        let (mut sessions, mut asking) = (Vec::new(), Vec::new());
-        let slots = edge.map.slots_of(shard);
-        for socket in edge.connections.values_mut() {
-            match socket.connection.attach(&slots) {
-                Attach::Session(attachment) => sessions.push(*attachment),
-                Attach::Asking(conn) => asking.push(conn),
-                Attach::Nothing => {}
-            }
-        }
-        let message = ToShard::Attach {
-            sessions,
-            asking,
-            last: true,
-        };
-        self.network.send(
-            Party::Edge(edge.id),
-            Party::Shard(shard),
-            Parcel::ToShard(term, message),
-        );
     }
 
     pub(super) fn connect(&mut self, device: usize) {

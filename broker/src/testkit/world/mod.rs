@@ -1,5 +1,6 @@
 //! The world: who is where, and what happens next.
 
+mod attaching;
 mod cut_off;
 mod edges;
 mod faults;

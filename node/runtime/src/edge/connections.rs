@@ -1,7 +1,7 @@
 //! Table of an edge's connections: found by number, and told when the time has come that they wait for.
 
 use std::net::IpAddr;
-use std::ops::RangeBounds;
+use std::ops::{Range, RangeBounds};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -31,6 +31,19 @@ struct Table {
     /// connections here, without touching the memory of all others.
     address_slots: Vec<u16>,
     free: Vec<u32>,
+    /// The [listed](Connections::list) connections, and some that are closed. One may be here twice for a moment.
+    listed: Vec<Conn>,
+}
+
+impl Table {
+    fn mailbox(&self, conn: Conn) -> Option<Arc<ConnectionMailbox>> {
+        let mailbox = self.slots.get(place(conn).1)?.mailbox.as_ref()?;
+        (mailbox.conn() == conn).then(|| Arc::clone(mailbox))
+    }
+
+    fn address_slot(&self, conn: Conn) -> u16 {
+        self.address_slots.get(place(conn).1).copied().unwrap_or(u16::MAX)
+    }
 }
 
 #[derive(Debug)]
@@ -94,10 +107,7 @@ impl Connections {
 
     /// The connection with this number, if there is one.
     pub(super) fn mailbox(&self, conn: Conn) -> Option<Arc<ConnectionMailbox>> {
-        let (table, index) = place(conn);
-        let slots = lock(&self.tables[table]);
-        let mailbox = slots.slots.get(index)?.mailbox.as_ref()?;
-        (mailbox.conn() == conn).then(|| Arc::clone(mailbox))
+        lock(&self.tables[place(conn).0]).mailbox(conn)
     }
 
     /// How many there are.
@@ -169,6 +179,69 @@ impl Connections {
         if let Some(noted) = lock(&self.tables[table]).address_slots.get_mut(index) {
             *noted = slot;
         }
+    }
+
+    /// Lists a connection. The listed ones are those that are busy or have just been, and only they are told of
+    /// changes of their shard. The caller holds the lock of its mailbox, which says whether it is listed.
+    pub(super) fn list(&self, conn: Conn) {
+        lock(&self.tables[place(conn).0]).listed.push(conn);
+    }
+
+    /// Visits the listed connections in these slots.
+    pub(super) fn for_each_listed_in(&self, slots: &Range<u16>, mut each: impl FnMut(&ConnectionMailbox)) {
+        for table in &self.tables {
+            let table = lock(table);
+            let wanted = table
+                .listed
+                .iter()
+                .filter(|conn| slots.contains(&table.address_slot(**conn)));
+            let mailboxes = Vec::from_iter(wanted.filter_map(|conn| table.mailbox(*conn)));
+            drop(table);
+            mailboxes.iter().for_each(|mailbox| each(mailbox));
+        }
+    }
+
+    /// Takes connections off the list that are closed or have become idle, except in the slots that are `kept`. Only one
+    /// task may call it.
+    pub(super) fn unlist_idle(&self, kept: impl Fn(u16) -> bool) {
+        for table in &self.tables {
+            let listed = {
+                let table = lock(table);
+                let listed = table.listed.iter();
+                Vec::from_iter(listed.map(|conn| (table.mailbox(*conn), table.address_slot(*conn))))
+            };
+            let stays = |(mailbox, slot): (Option<Arc<ConnectionMailbox>>, u16)| {
+                mailbox.is_some_and(|mailbox| kept(slot) || mailbox.stays_listed())
+            };
+            let stay = Vec::from_iter(listed.into_iter().map(stays));
+            let (mut table, mut stay) = (lock(table), stay.into_iter());
+            table.listed.retain(|_| stay.next().unwrap_or(true));
+            let room = 2 * table.listed.len();
+            table.listed.shrink_to(room);
+        }
+    }
+
+    /// The next connections in these slots from `cursor` on, at most `count`, and whether they are the last.
+    pub(super) fn next_in(
+        &self,
+        slots: &Range<u16>,
+        (table, index): &mut (usize, usize),
+        count: usize,
+    ) -> (Vec<Arc<ConnectionMailbox>>, bool) {
+        let mut found = Vec::new();
+        while let Some(part) = self.tables.get(*table).map(lock) {
+            for (entry, slot) in part.slots.iter().zip(&part.address_slots).skip(*index) {
+                if let Some(mailbox) = entry.mailbox.as_ref().filter(|_| slots.contains(slot)) {
+                    if found.len() == count {
+                        return (found, false);
+                    }
+                    found.push(Arc::clone(mailbox));
+                }
+                *index += 1;
+            }
+            (*table, *index) = (*table + 1, 0);
+        }
+        (found, true)
     }
 
     pub(super) fn for_each(&self, each: impl FnMut(&ConnectionMailbox)) {

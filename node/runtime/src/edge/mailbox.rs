@@ -6,12 +6,22 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 use std::time::Duration;
 
-use heronry_broker::link::{Conn, ShardId, Term, ToEdge};
+use heronry_broker::edge::Activity;
+use heronry_broker::link::{Conn, Lazy, ShardId, Term, ToEdge};
 use heronry_proto::administer::Connection;
 use heronry_xmpp::{sasl::PasswordDone, stream::StreamError};
 use tokio::sync::oneshot;
 
-use super::{attaching::Attaching, bans::Beginning, leaving::Directions};
+use super::{
+    attaching::Attaching,
+    bans::Beginning,
+    leaving::Directions,
+    registry::{ShardLeadership, SlotLeadership},
+};
+
+/// For how many [looks](ConnectionMailbox::stays_listed) an idle connection stays listed. So one that has just been busy
+/// still speaks to the next leader, and one that is often busy is seldom listed anew.
+const LOOKS: u8 = 2;
 
 /// One connection, as the rest of the process knows it.
 #[derive(Debug)]
@@ -36,8 +46,12 @@ struct Mail {
     tick: bool,
     /// The client has closed its socket.
     has_left: bool,
-    /// The slot that the connection has to do with.
-    slot: Option<u16>,
+    /// The slot that the connection has to do with, plus one; 0 for none.
+    slot: u16,
+    /// Unless it is 0, the connection is [listed](super::connections::Connections::list), for so many more looks.
+    listed: u8,
+    /// As of its last turn; busy during a turn in which it is listed.
+    activity: Activity,
 }
 
 /// A message for a connection.
@@ -48,7 +62,11 @@ pub enum ToConnection {
     /// Its shard begins a new term: attach.
     Lead(Arc<Attaching>),
     /// Its shard's new term has caught up.
-    Leading(ShardId, Term),
+    Leading(Arc<Attaching>),
+    /// Its shard pulls it, or calls the roll.
+    Called(Arc<Attaching>),
+    /// What is known of its shard, when it is listed again. It has not been told of changes meanwhile.
+    Standing(ShardId, ShardLeadership),
     /// That term of its shard takes nothing more.
     Resigned(ShardId, Term),
     /// Nobody has led its shard for so long, which is too long.
@@ -86,6 +104,8 @@ pub(super) struct Taken {
     /// Frames up to here are accepted; 0: nothing new.
     pub(super) accepted: u64,
     pub(super) tick: bool,
+    /// Whether the connection is listed, which it then stays until it [rests](ConnectionMailbox::rest).
+    pub(super) is_listed: bool,
 }
 
 impl ConnectionMailbox {
@@ -120,10 +140,51 @@ impl ConnectionMailbox {
         mail.is_to_wake()
     }
 
+    /// As [`Self::put`], for a message of its shard. `list` lists a connection that is not listed, and returns what has to
+    /// come first.
+    pub(super) fn put_listed(&self, message: ToConnection, list: impl FnOnce() -> ToConnection) -> bool {
+        let mut mail = self.mail();
+        if std::mem::replace(&mut mail.listed, LOOKS) == 0 {
+            mail.messages.push(list());
+        }
+        mail.messages.push(message);
+        mail.is_to_wake()
+    }
+
+    /// Leaves the `Lead` of the shard with these slots, unless the connection stays silent. `list` lists it.
+    pub(super) fn lead(&self, attaching: &Arc<Attaching>, lazy: Lazy, list: impl FnOnce()) {
+        let mut mail = self.mail();
+        if !mail.is_in(attaching.slots()) || (mail.listed == 0 && mail.activity.is_silent(lazy)) {
+            return;
+        }
+        if std::mem::replace(&mut mail.listed, LOOKS) == 0 {
+            list();
+        }
+        mail.messages.push(ToConnection::Lead(Arc::clone(attaching)));
+        if mail.is_to_wake() {
+            drop(mail);
+            self.wake();
+        }
+    }
+
+    /// Ends the turn of a listed connection.
+    pub(super) fn rest(&self, activity: Activity) {
+        self.mail().activity = activity;
+    }
+
+    /// Looks at a listed connection. If it says no, the connection is to be taken off the list.
+    pub(super) fn stays_listed(&self) -> bool {
+        let mut mail = self.mail();
+        if mail.activity != Activity::Busy && mail.messages.is_empty() {
+            mail.listed = mail.listed.saturating_sub(1);
+        }
+        mail.listed > 0
+    }
+
     /// Leaves a message if the connection has to do with one of these slots.
     pub(super) fn send_if_in(&self, slots: &Range<u16>, message: impl FnOnce() -> ToConnection) {
         let mut mail = self.mail();
-        if !mail.slot.is_some_and(|slot| slots.contains(&slot)) {
+        if !mail.is_in(slots) {
             return;
         }
         mail.messages.push(message());
@@ -136,7 +197,7 @@ impl ConnectionMailbox {
     /// As [`Self::send_if_in`], for a message that can wait until the connection wakes for something else.
     pub(super) fn leave_if_in(&self, slots: &Range<u16>, message: ToConnection) {
         let mut mail = self.mail();
-        if mail.slot.is_some_and(|slot| slots.contains(&slot)) {
+        if mail.is_in(slots) {
             mail.messages.push(message);
         }
     }
@@ -184,7 +245,12 @@ impl ConnectionMailbox {
         }
         mail.woken = false;
         mail.wants_accepted = false;
+        let is_listed = mail.listed > 0;
+        if is_listed {
+            mail.activity = Activity::Busy;
+        }
         Taken {
+            is_listed,
             messages: std::mem::take(&mut mail.messages),
             accepted: std::mem::take(&mut mail.accepted),
             tick: std::mem::take(&mut mail.tick),
@@ -198,12 +264,27 @@ impl ConnectionMailbox {
         mail.accepted > 0
     }
 
-    /// From now on the connection has to do with `slot`. `read` sees its shard's standing, and no change of it is
-    /// missed.
-    pub(super) fn has_to_do_with<R>(&self, slot: u16, read: impl FnOnce() -> R) -> R {
+    /// From now on the connection has to do with `slot`, and is busy. `list` lists it if need be. `read` sees its shard's
+    /// standing, and no change of it is missed. If that is not what the connection was `told`, it is left as a message.
+    pub(super) fn has_to_do_with(
+        &self,
+        slot: u16,
+        told: Option<SlotLeadership>,
+        list: impl FnOnce(),
+        read: impl FnOnce() -> SlotLeadership,
+    ) -> SlotLeadership {
         let mut mail = self.mail();
-        mail.slot = Some(slot);
-        read()
+        (mail.slot, mail.activity) = (slot + 1, Activity::Busy);
+        if std::mem::replace(&mut mail.listed, LOOKS) == 0 {
+            list();
+        }
+        let now = read();
+        if told.is_some_and(|told| told != now) {
+            mail.messages.push(ToConnection::Standing(now.shard, now.known));
+            drop(mail);
+            self.wake();
+        }
+        now
     }
 
     fn mail(&self) -> MutexGuard<'_, Mail> {
@@ -212,6 +293,10 @@ impl ConnectionMailbox {
 }
 
 impl Mail {
+    fn is_in(&self, slots: &Range<u16>) -> bool {
+        self.slot.checked_sub(1).is_some_and(|slot| slots.contains(&slot))
+    }
+
     fn is_to_wake(&mut self) -> bool {
         !std::mem::replace(&mut self.woken, true)
     }

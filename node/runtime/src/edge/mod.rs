@@ -263,7 +263,7 @@ impl Edge {
         Box::pin(async move {
             let mut ticks = tokio::time::interval(TICK);
             ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-            let mut has_skipped = false;
+            let (mut has_skipped, mut unlists) = (false, false);
             loop {
                 // What is late is late for connections, too.
                 let tick = ticks.tick().await;
@@ -280,6 +280,10 @@ impl Edge {
                 }
                 self.registry
                     .tell_orphans(self.clock.elapsed(), self.config.limits.orphan_timeout);
+                unlists = !unlists;
+                if unlists {
+                    self.registry.unlist_idle();
+                }
                 let due = self.registry.connections.take_due(Tick::at(self.clock.elapsed()));
                 let part = due.len().div_ceil(TICK_PARTS as usize).max(TICK_PART_MIN);
                 for (number, part) in due.chunks(part).enumerate() {

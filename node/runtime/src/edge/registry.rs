@@ -1,11 +1,11 @@
 //! The middle of an edge: its connections, and what is known of the shards.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, Weak};
 use std::time::Duration;
 
 use heronry_broker::{
-    link::{Conn, EdgeId, NodeId, ShardId, Term, ToEdge, ToShard},
+    link::{Call, Conn, EdgeId, Lazy, NodeId, ShardId, Term, ToEdge, ToShard},
     shard::ShardMap,
 };
 use heronry_node_telemetry::Traces;
@@ -15,7 +15,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
 use super::{
-    attaching::Attaching,
+    attaching::{Answer, Attaching, Attachments},
     bans::Beginning,
     connections::Connections,
     credit::Credit,
@@ -56,6 +56,8 @@ pub struct ConnectionRegistry {
     pub(super) federation: OnceLock<Weak<Federation>>,
     /// Stanzas that devices have sent.
     read: AtomicU64,
+    /// The last [`ShardLeadership::epoch`].
+    epochs: AtomicU32,
     /// The cluster has other nodes.
     has_peers: AtomicBool,
     /// When any shard has last reported progress.
@@ -72,10 +74,20 @@ pub struct ConnectionRegistry {
 /// What is known of a shard: the highest term heard of, whether that term has said that it leads, and whether it does
 /// so on another node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct ShardLeadership {
+pub struct ShardLeadership {
     pub(super) term: Term,
+    /// The number of its `Lead` among all that this edge has taken. A connection attaches once in each epoch.
+    pub(super) epoch: u32,
+    lazy: Lazy,
     pub(super) leads: bool,
     pub(super) elsewhere: bool,
+}
+
+impl ShardLeadership {
+    /// Whether some idle connections stay silent.
+    pub(super) fn is_lazy(self) -> bool {
+        self.lazy != Lazy::NONE
+    }
 }
 
 /// A connection's slot, the shard that has it, and what the connection has been told of that.
@@ -94,6 +106,8 @@ struct Known {
     /// When it has last reported progress.
     progressed_at: Moment,
     state: Mutex<State>,
+    /// Its locks are taken before that of the state.
+    attachments: Attachments,
 }
 
 /// A time of the edge's clock, in milliseconds; zero for never.
@@ -126,7 +140,7 @@ struct State {
     bytes: u64,
     /// Connections that read no more until it has taken more.
     held: Vec<Conn>,
-    /// Its leader has not been sent the last part of the attachments.
+    /// Its leader has not been sent the answer to its `Lead`.
     is_attaching: bool,
     /// It has reported progress since the last tick.
     has_progressed: bool,
@@ -159,6 +173,7 @@ impl ConnectionRegistry {
             credit: Credit::default(),
             federation: OnceLock::new(),
             read: AtomicU64::new(0),
+            epochs: AtomicU32::new(0),
             has_peers: AtomicBool::new(false),
             progressed_at: Moment::default(),
             told_attaching: Mutex::default(),
@@ -237,10 +252,28 @@ impl ConnectionRegistry {
         SlotLeadership { slot, shard, known }
     }
 
-    /// As [`Self::leadership_of`]. The connection hears of every later change.
+    /// As [`Self::leadership_of`]. The connection hears of every later change, for as long as it is listed.
     pub(super) fn enter_slot(&self, mailbox: &ConnectionMailbox, slot: u16) -> SlotLeadership {
         self.connections.set_slot(mailbox.conn(), slot);
-        mailbox.has_to_do_with(slot, || self.leadership_of(slot))
+        self.list(mailbox, slot, None)
+    }
+
+    /// As [`Self::enter_slot`], for an idle connection that has something to say. It is sent what it has not been `told`.
+    pub(super) fn list(&self, mailbox: &ConnectionMailbox, slot: u16, told: Option<SlotLeadership>) -> SlotLeadership {
+        let list = || self.connections.list(mailbox.conn());
+        mailbox.has_to_do_with(slot, told, list, || self.leadership_of(slot))
+    }
+
+    /// Takes idle connections off the list. Those of a shard without a leader stay, to speak to the next one.
+    pub(super) fn unlist_idle(&self) {
+        let map = self.map();
+        let is_led = Vec::from_iter((0..map.shards()).map(|shard| self.leader(ShardId(shard)).is_some()));
+        let is_led = |slot| slot == u16::MAX || is_led.get(usize::from(map.shard_of(slot).0)) == Some(&true);
+        self.connections.unlist_idle(|slot| !is_led(slot));
+    }
+
+    pub(super) fn attachments(&self, shard: ShardId) -> Option<&Attachments> {
+        Some(&self.known(shard)?.attachments)
     }
 
     /// What is known of a shard now.
@@ -275,7 +308,11 @@ impl ConnectionRegistry {
     /// Takes what a connection has for a shard, and empties `messages`. Says whether there is room for more; if not,
     /// the connection reads no further until it is told that there is.
     pub(crate) fn submit(&self, shard: ShardId, conn: Conn, messages: &mut Vec<(Term, ToShard)>) -> bool {
-        let room = match self.known(shard) {
+        let known = self.known(shard);
+        if known.is_some_and(|known| known.attachments.is_pending()) {
+            self.send_part(shard);
+        }
+        let room = match known {
             Some(known) if known.elsewhere.load(Ordering::Acquire) => self.submit_far(known, shard, conn, messages),
             _ => self
                 .inboxes
@@ -334,13 +371,16 @@ impl ConnectionRegistry {
     }
 
     /// Has a part of what this edge holds of a shard sent to whoever leads it.
-    pub(super) fn attach(&self, shard: ShardId, term: Term, message: ToShard) {
+    pub(super) fn attach(&self, shard: ShardId, epoch: u32, message: ToShard) {
         let Some(known) = self.known(shard) else { return };
         let mut state = lock(&known.state);
-        if state.leadership.term != term {
+        if state.leadership.epoch != epoch {
             return;
         }
-        state.is_attaching = !matches!(message, ToShard::Attach { last: true, .. });
+        state.is_attaching &= !matches!(
+            message,
+            ToShard::Attach { last: true, .. } | ToShard::Answered(Call::Lead)
+        );
         self.send_attachments(shard, state, message);
         self.say_attaching();
     }
@@ -406,13 +446,14 @@ impl ConnectionRegistry {
     /// A shard says something to a connection. What is not of its highest term is refused (docs/reference/design.md §4.6).
     /// Connections that are to wake for it are added to `woken`, for [`Self::wake`].
     pub(crate) fn take_from(
-        &self,
+        self: &Arc<Self>,
         shard: ShardId,
         term: Term,
         message: ToEdge,
         woken: &mut Vec<Arc<ConnectionMailbox>>,
     ) {
-        if self.leadership(shard).term != term {
+        let known = self.leadership(shard);
+        if known.term != term {
             return metrics::fenced();
         }
         let conn = match &message {
@@ -430,13 +471,13 @@ impl ConnectionRegistry {
                 let messages = fanout
                     .deliveries()
                     .map(|(conn, delivery)| (conn, ToEdge::Deliver { conn, delivery }));
-                return self.fan_out(messages, woken);
+                return self.fan_out((shard, known), messages, woken);
             }
             ToEdge::MqttFanout(fanout) => {
                 let messages = fanout
                     .notices()
                     .map(|(conn, notice)| (conn, ToEdge::Mqtt { conn, notice }));
-                return self.fan_out(messages, woken);
+                return self.fan_out((shard, known), messages, woken);
             }
             ToEdge::Credentials { conn, .. }
             | ToEdge::Registered { conn, .. }
@@ -454,24 +495,54 @@ impl ConnectionRegistry {
             | ToEdge::Close { conn, .. } => *conn,
             ToEdge::Dial(pair) => return federation::dial(self, shard, term, (**pair).clone()),
             ToEdge::Progressing => return self.progresses(shard, term),
+            ToEdge::Pull(conns) => return self.wake_many(self.pull(shard, known, conns), woken),
+            ToEdge::RollCall { credit } => return self.wake_many(self.roll_call(shard, known, *credit), woken),
             // These are announced.
             ToEdge::Lead { .. } | ToEdge::Leading => return,
         };
-        // A connection that is gone has nothing of the shard's any more.
-        if let Some(mailbox) = self.connections.mailbox(conn)
-            && mailbox.put(ToConnection::Shard(message))
-        {
-            woken.push(mailbox);
+        match self.connections.mailbox(conn) {
+            Some(mailbox) => woken.extend(
+                self.put(shard, &mailbox, ToConnection::Shard(message))
+                    .then_some(mailbox),
+            ),
+            None if message.needs_connection() => self.say_gone(shard, known, vec![conn]),
+            None => {}
         }
     }
 
-    /// Leaves a message for each of these connections. A few of them are added to `woken`, and many are woken in bulk.
-    fn fan_out(&self, messages: impl Iterator<Item = (Conn, ToEdge)>, woken: &mut Vec<Arc<ConnectionMailbox>>) {
-        let before = woken.len();
-        for (conn, message) in messages {
+    /// Leaves a message of a shard, behind the news that an idle connection has missed. Says whether it is to wake.
+    pub(super) fn put(&self, shard: ShardId, mailbox: &ConnectionMailbox, message: ToConnection) -> bool {
+        mailbox.put_listed(message, || {
+            self.connections.list(mailbox.conn());
+            ToConnection::Standing(shard, self.leadership(shard))
+        })
+    }
+
+    /// Leaves a message for each of these connections.
+    fn fan_out(
+        &self,
+        (shard, known): (ShardId, ShardLeadership),
+        messages: impl Iterator<Item = (Conn, ToEdge)>,
+        woken: &mut Vec<Arc<ConnectionMailbox>>,
+    ) {
+        let mut gone = Vec::new();
+        let recipients = messages.filter_map(|(conn, message)| {
             let mailbox = self.connections.mailbox(conn);
-            woken.extend(mailbox.filter(|mailbox| mailbox.put(ToConnection::Shard(message))));
-        }
+            gone.extend(mailbox.is_none().then_some(conn));
+            mailbox.filter(|mailbox| self.put(shard, mailbox, ToConnection::Shard(message)))
+        });
+        self.wake_many(recipients, woken);
+        self.say_gone(shard, known, gone);
+    }
+
+    /// A few connections are added to `woken`, and many are woken in bulk.
+    fn wake_many(
+        &self,
+        mailboxes: impl IntoIterator<Item = Arc<ConnectionMailbox>>,
+        woken: &mut Vec<Arc<ConnectionMailbox>>,
+    ) {
+        let before = woken.len();
+        woken.extend(mailboxes);
         if woken.len() - before > FEW_RECIPIENTS {
             lock(&self.woken_in_bulk).extend(woken.drain(before..));
             self.wake.notify_one();
@@ -500,11 +571,11 @@ impl ConnectionRegistry {
     }
 
     /// A shard begins a new term on that node, under a map of so many shards as [`ToEdge::Lead`] says. The connections
-    /// in its slots attach in their turn.
-    pub(crate) fn lead(self: &Arc<Self>, shard: ShardId, node: NodeId, term: Term, shards: u16) {
+    /// in its slots attach in their turn, except the idle ones of a `lazy` protocol.
+    pub(crate) fn lead(self: &Arc<Self>, shard: ShardId, node: NodeId, term: Term, shards: u16, lazy: Lazy) {
         let Some(known) = self.known(shard) else { return };
         self.grow(shards);
-        let (slots, mut held) = {
+        let (slots, known, mut held) = {
             let map = self.read_map();
             let mut state = lock(&known.state);
             let is_own_round = term == state.leadership.term && state.leadership.elsewhere && state.node == node;
@@ -513,32 +584,53 @@ impl ConnectionRegistry {
             }
             let (leads, elsewhere) = (false, node != self.id.node);
             (state.node, state.is_reached, state.messages, state.bytes) = (node, false, 0, 0);
-            state.leadership = ShardLeadership { term, leads, elsewhere };
+            let epoch = self.epochs.fetch_add(1, Ordering::Relaxed) + 1;
+            state.leadership = ShardLeadership {
+                term,
+                epoch,
+                lazy,
+                leads,
+                elsewhere,
+            };
             (state.is_attaching, state.is_interrupted) = (true, false);
             known.elsewhere.store(elsewhere, Ordering::Release);
-            (map.slots_of(shard), std::mem::take(&mut state.held))
+            (map.slots_of(shard), state.leadership, std::mem::take(&mut state.held))
         };
         self.has_room(&mut held);
-        let attaching = Arc::new(Attaching::new(shard, slots.clone(), term, Arc::clone(self)));
-        self.connections.for_each_in(&slots, |mailbox| {
-            mailbox.send_if_in(&slots, || ToConnection::Lead(Arc::clone(&attaching)));
-        });
+        let answer = if known.is_lazy() {
+            Answer::To(Call::Lead)
+        } else {
+            Answer::Last
+        };
+        let attaching = Attaching::new(self, (shard, slots), known, answer);
+        let tell =
+            |mailbox: &ConnectionMailbox| mailbox.lead(&attaching, lazy, || self.connections.list(mailbox.conn()));
+        match lazy {
+            Lazy::ALL => self.connections.for_each_listed_in(attaching.slots(), tell),
+            _ => self.connections.for_each_in(attaching.slots(), tell),
+        }
     }
 
-    /// A shard has caught up in its term. The connections in its slots hear of it in their turn.
-    pub(crate) fn leading(&self, shard: ShardId, term: Term) {
+    /// A shard has caught up in its term. The connections that have attached hear of it in their turn.
+    pub(crate) fn leading(self: &Arc<Self>, shard: ShardId, term: Term) {
         let Some(known) = self.known(shard) else { return };
-        let slots = {
+        let (slots, known) = {
             let map = self.read_map();
             let mut state = lock(&known.state);
             if state.leadership.term != term {
                 return metrics::fenced();
             }
             (state.leadership.leads, state.is_reached) = (true, true);
-            map.slots_of(shard)
+            (map.slots_of(shard), state.leadership)
         };
-        self.connections.for_each_in(&slots, |mailbox| {
-            mailbox.send_if_in(&slots, || ToConnection::Leading(shard, term));
+        let answer = if known.is_lazy() {
+            Answer::To(Call::Leading)
+        } else {
+            Answer::Nothing
+        };
+        let call = Attaching::new(self, (shard, slots), known, answer);
+        self.connections.for_each_listed_in(call.slots(), |mailbox| {
+            mailbox.send_if_in(call.slots(), || ToConnection::Leading(Arc::clone(&call)));
         });
     }
 
@@ -570,7 +662,7 @@ impl ConnectionRegistry {
             }
             (map.slots_of(shard), std::mem::take(&mut state.held))
         };
-        self.connections.for_each_in(&slots, |mailbox| {
+        self.connections.for_each_listed_in(&slots, |mailbox| {
             mailbox.leave_if_in(&slots, ToConnection::Resigned(shard, term));
         });
         self.has_room(&mut held);
@@ -661,13 +753,15 @@ impl ConnectionRegistry {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]
 mod tests {
     use std::net::{IpAddr, Ipv4Addr};
+
+    use heronry_broker::edge::Activity;
 
     use super::*;
     use crate::shard::ShardLimits;
@@ -694,19 +788,22 @@ mod tests {
     fn a_lower_term_is_not_heard_any_more() {
         let registry = registry();
         let (shard, one, two) = (ShardId(1), Term { term: 1, round: 0 }, Term { term: 2, round: 0 });
-        registry.lead(shard, NodeId(1), one, 0);
+        registry.lead(shard, NodeId(1), one, 0, Lazy::NONE);
         registry.leading(shard, one);
-        registry.lead(shard, NodeId(1), two, 0);
+        registry.lead(shard, NodeId(1), two, 0, Lazy::NONE);
         registry.leading(shard, one);
         assert_eq!(
             registry.leadership(shard),
             ShardLeadership {
                 term: two,
+                epoch: 2,
+                lazy: Lazy::NONE,
                 leads: false,
                 elsewhere: false,
             }
         );
         let mailbox = registry.connections.open(HERE);
+        registry.enter_slot(&mailbox, 4095);
         let (conn, waker) = (mailbox.conn(), std::task::Waker::noop());
         registry.take_from(shard, one, ToEdge::Detached { conn }, &mut Vec::new());
         assert!(mailbox.take(waker).messages.is_empty());
@@ -719,7 +816,7 @@ mod tests {
         let registry = registry();
         let term = |term| Term { term, round: 0 };
         for shard in [0, 1].map(ShardId) {
-            registry.lead(shard, NodeId(1), term(1), 0);
+            registry.lead(shard, NodeId(1), term(1), 0, Lazy::NONE);
             registry.leading(shard, term(1));
         }
         let [stays, moves] = [2048, 4095].map(|slot| {
@@ -727,21 +824,88 @@ mod tests {
             registry.enter_slot(&mailbox, slot);
             mailbox
         });
-        registry.lead(ShardId(3), NodeId(1), term(2), 4);
+        registry.lead(ShardId(3), NodeId(1), term(2), 4, Lazy::NONE);
         registry.leading(ShardId(3), term(2));
         assert_eq!(registry.leadership_of(4095).shard, ShardId(3));
         assert!(!registry.leadership_of(0).known.leads);
 
         let (conn, waker) = (stays.conn(), std::task::Waker::noop());
         registry.take_from(ShardId(1), term(1), ToEdge::Detached { conn }, &mut Vec::new());
-        registry.lead(ShardId(1), NodeId(1), term(2), 0);
+        registry.lead(ShardId(1), NodeId(1), term(2), 0, Lazy::NONE);
         registry.leading(ShardId(1), term(2));
         assert!(stays.take(waker).messages.is_empty());
         let told = moves.take(waker).messages;
         assert!(matches!(told[..], [ToConnection::Lead(_), ToConnection::Leading(..)]));
 
-        registry.lead(ShardId(1), NodeId(1), term(3), 4);
+        registry.lead(ShardId(1), NodeId(1), term(3), 4, Lazy::NONE);
         assert_eq!(stays.take(waker).messages.len(), 1);
         assert!(moves.take(waker).messages.is_empty());
+    }
+
+    /// An edge with three connections of the second shard, of which only the first is listed.
+    fn mostly_idle() -> (Arc<ConnectionRegistry>, [Arc<ConnectionMailbox>; 3]) {
+        let (registry, term) = (registry(), Term { term: 1, round: 0 });
+        for shard in [0, 1].map(ShardId) {
+            registry.lead(shard, NodeId(1), term, 0, Lazy::ALL);
+            registry.leading(shard, term);
+        }
+        let mailboxes = [Activity::Busy, Activity::IdleXmpp, Activity::IdleMqtt].map(|activity| {
+            let mailbox = registry.connections.open(HERE);
+            registry.enter_slot(&mailbox, 4095);
+            mailbox.rest(activity);
+            mailbox
+        });
+        registry.unlist_idle();
+        registry.unlist_idle();
+        (registry, mailboxes)
+    }
+
+    fn taken(mailbox: &ConnectionMailbox) -> Vec<ToConnection> {
+        mailbox.take(std::task::Waker::noop()).messages
+    }
+
+    #[test]
+    fn a_lazy_lead_leaves_out_the_idle_connections_of_its_protocols() {
+        let only_mqtt = Lazy {
+            xmpp: false,
+            mqtt: true,
+        };
+        for (lazy, told) in [(Lazy::ALL, [2, 0, 0]), (only_mqtt, [2, 2, 0]), (Lazy::NONE, [2, 2, 2])] {
+            let ((registry, mailboxes), term) = (mostly_idle(), Term { term: 2, round: 0 });
+            registry.lead(ShardId(1), NodeId(1), term, 0, lazy);
+            registry.leading(ShardId(1), term);
+            assert_eq!(mailboxes.each_ref().map(|mailbox| taken(mailbox).len()), told);
+        }
+    }
+
+    #[test]
+    fn a_silent_connection_hears_of_the_new_term_before_anything_in_it() {
+        let ((registry, [_, speaks, is_sent]), term) = (mostly_idle(), Term { term: 2, round: 0 });
+        let told = registry.leadership_of(4095);
+        registry.lead(ShardId(1), NodeId(1), term, 0, Lazy::ALL);
+        registry.leading(ShardId(1), term);
+        registry.list(&speaks, 4095, Some(told));
+        for mailbox in [speaks, is_sent] {
+            let conn = mailbox.conn();
+            registry.take_from(ShardId(1), term, ToEdge::Detached { conn }, &mut Vec::new());
+            let told = taken(&mailbox);
+            assert!(
+                matches!(told[..], [ToConnection::Standing(_, known), ToConnection::Shard(_)] if known.term == term)
+            );
+        }
+    }
+
+    #[test]
+    fn the_roll_call_reaches_each_connection_once_within_its_credit() {
+        let ((registry, mailboxes), term) = (mostly_idle(), Term { term: 2, round: 0 });
+        registry.lead(ShardId(1), NodeId(1), term, 0, Lazy::ALL);
+        for called in [[1, 1, 0], [0, 0, 1], [0, 0, 0]] {
+            registry.take_from(ShardId(1), term, ToEdge::RollCall { credit: 2 }, &mut Vec::new());
+            let is_call = |message: &&ToConnection| matches!(message, ToConnection::Called(_));
+            assert_eq!(
+                mailboxes.each_ref().map(|it| taken(it).iter().filter(is_call).count()),
+                called
+            );
+        }
     }
 }

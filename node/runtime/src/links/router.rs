@@ -9,7 +9,7 @@ use std::sync::{
 use bytes::Bytes;
 use heronry_broker::failure_domains::FailureDomains;
 use heronry_broker::federation::Pair;
-use heronry_broker::link::{EdgeId, NodeId, ShardId, Term, ToEdge, ToPeer, ToReplica};
+use heronry_broker::link::{EdgeId, Lazy, NodeId, ShardId, Term, ToEdge, ToPeer, ToReplica};
 use heronry_proto::link::position::Greeting;
 
 use super::outboxes::{Arrival, Muted, Outbox};
@@ -50,6 +50,8 @@ struct Led {
     term: Term,
     /// As in [`ToEdge::Lead`]; `None` while it pauses for a split, and edges are told nothing.
     shards: Option<u16>,
+    /// As in [`ToEdge::Lead`].
+    lazy: Lazy,
     leads: bool,
     /// Other shards have been told that it leads, which after a cut is earlier than edges are.
     is_peer: bool,
@@ -191,23 +193,28 @@ impl Router {
     // --- what shards of this node say ---
 
     /// A shard of this node begins a term under a map of so many shards, or has caught up in it: all edges hear of it.
-    pub(crate) fn announce(&self, shard: ShardId, term: Term, shards: u16, leads: bool) {
+    pub(crate) fn announce(&self, shard: ShardId, term: Term, shards: u16, message: &ToEdge) {
         let mut led = lock(&self.led);
+        let (lazy, leads) = match message {
+            ToEdge::Lead { lazy, .. } => (*lazy, false),
+            _ => (led.get(&shard).map_or(Lazy::NONE, |led| led.lazy), true),
+        };
         led.insert(
             shard,
             Led {
                 term,
                 shards: Some(shards),
+                lazy,
                 leads,
                 is_peer: leads,
             },
         );
         self.outboxes
-            .send_to_all(true, &announcement(shard, term, shards, leads));
+            .send_to_all(true, &announcement(shard, term, (shards, lazy), leads));
         drop(led);
         match leads {
             true => self.registry.leading(shard, term),
-            false => self.registry.lead(shard, self.own().node, term, shards),
+            false => self.registry.lead(shard, self.own().node, term, shards, lazy),
         }
     }
 
@@ -231,11 +238,13 @@ impl Router {
     /// A shard of this node pauses for a split: edges keep what they read, while shards and operators still reach it.
     pub(crate) fn pause(&self, shard: ShardId, term: Term) {
         let mut led = lock(&self.led);
+        let lazy = led.get(&shard).map_or(Lazy::NONE, |led| led.lazy);
         led.insert(
             shard,
             Led {
                 term,
                 shards: None,
+                lazy,
                 leads: false,
                 is_peer: true,
             },
@@ -470,9 +479,9 @@ impl Router {
 
     fn introduce_to_edge(outbox: &Arc<Outbox>, shard: ShardId, led: &Led) {
         if let Some(shards) = led.shards.filter(|_| outbox.has_edge()) {
-            outbox.add(&announcement(shard, led.term, shards, false));
+            outbox.add(&announcement(shard, led.term, (shards, led.lazy), false));
             if led.leads {
-                outbox.add(&announcement(shard, led.term, shards, true));
+                outbox.add(&announcement(shard, led.term, (shards, led.lazy), true));
             }
         }
     }
@@ -621,8 +630,8 @@ impl Router {
             Item::ToEdge {
                 from: shard,
                 term,
-                message: ToEdge::Lead { shards },
-            } => self.registry.lead(shard, from.node, term, shards),
+                message: ToEdge::Lead { shards, lazy },
+            } => self.registry.lead(shard, from.node, term, shards, lazy),
             Item::ToEdge {
                 from: shard,
                 term,
@@ -722,11 +731,11 @@ impl Router {
     }
 }
 
-fn announcement(from: ShardId, term: Term, shards: u16, leads: bool) -> Item {
+fn announcement(from: ShardId, term: Term, (shards, lazy): (u16, Lazy), leads: bool) -> Item {
     let message = if leads {
         ToEdge::Leading
     } else {
-        ToEdge::Lead { shards }
+        ToEdge::Lead { shards, lazy }
     };
     Item::ToEdge { from, term, message }
 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use heronry_broker::{
     edge::Attach,
     link::{
-        Addressee, Attachment, Conn, Delivery, EdgeId, NodeId, Origin, SessionId, ShardId, Term, ToEdge, ToPeer,
+        Addressee, Attachment, Conn, Delivery, EdgeId, Lazy, NodeId, Origin, SessionId, ShardId, Term, ToEdge, ToPeer,
         ToShard,
     },
     shard::ShardMap,
@@ -23,6 +23,10 @@ use crate::{
     wire::{self, Item},
 };
 
+const LEAD: ToEdge = ToEdge::Lead {
+    shards: 0,
+    lazy: Lazy::NONE,
+};
 const HERE: EdgeId = EdgeId {
     node: NodeId(1),
     start: 10,
@@ -161,8 +165,8 @@ fn progress(of: Term) -> (Term, ToShard) {
 #[test]
 fn a_node_hears_first_who_leads_and_nothing_of_before_when_it_comes_back() {
     let Stand { links, router, .. } = stand();
-    router.announce(SHARD, term(5, 0), 0, false);
-    router.announce(SHARD, term(5, 0), 0, true);
+    router.announce(SHARD, term(5, 0), 0, &LEAD);
+    router.announce(SHARD, term(5, 0), 0, &ToEdge::Leading);
     router.leads(SHARD, term(5, 0));
     assert!(links.said().is_empty(), "there is no link");
 
@@ -172,12 +176,12 @@ fn a_node_hears_first_who_leads_and_nothing_of_before_when_it_comes_back() {
     // The link breaks and comes back: until another round begins, nothing more is said.
     router.down(THERE);
     router.up(THERE, true);
-    router.announce(SHARD, term(5, 0), 0, true);
+    router.announce(SHARD, term(5, 0), 0, &ToEdge::Leading);
     let conn = Conn(1);
     router.to_edge(THERE, SHARD, term(5, 0), ToEdge::Detached { conn }, &mut Vec::new());
     assert!(links.said().is_empty(), "what was interrupted goes on");
-    router.announce(SHARD, term(5, 1), 0, false);
-    router.announce(SHARD, term(5, 1), 0, true);
+    router.announce(SHARD, term(5, 1), 0, &LEAD);
+    router.announce(SHARD, term(5, 1), 0, &ToEdge::Leading);
     assert_eq!(links.said(), ["lead 5.1", "leading 5.1"]);
     router.resigns(SHARD);
     assert_eq!(links.said(), ["resigned 5.1"]);
@@ -190,7 +194,7 @@ fn a_node_hears_first_who_leads_and_nothing_of_before_when_it_comes_back() {
 #[test]
 fn a_shard_that_had_no_lease_when_a_link_came_back_says_nothing_more_in_that_round() {
     let Stand { links, router, .. } = stand();
-    router.announce(SHARD, term(5, 0), 0, true);
+    router.announce(SHARD, term(5, 0), 0, &ToEdge::Leading);
     router.up(THERE, false);
     links.items();
     router.down(THERE);
@@ -198,15 +202,15 @@ fn a_shard_that_had_no_lease_when_a_link_came_back_says_nothing_more_in_that_rou
     router.up(THERE, true);
     let conn = Conn(1);
     router.to_edge(THERE, SHARD, term(5, 0), ToEdge::Detached { conn }, &mut Vec::new());
-    router.announce(SHARD, term(5, 1), 0, false);
+    router.announce(SHARD, term(5, 1), 0, &LEAD);
     assert_eq!(links.said(), ["lead 5.1"]);
 }
 
 #[test]
 fn a_shard_that_pauses_is_announced_to_shards_and_not_to_edges() {
     let Stand { links, router, .. } = stand();
-    router.announce(SHARD, term(5, 0), 0, false);
-    router.announce(SHARD, term(5, 0), 0, true);
+    router.announce(SHARD, term(5, 0), 0, &LEAD);
+    router.announce(SHARD, term(5, 0), 0, &ToEdge::Leading);
     router.leads(SHARD, term(5, 0));
     router.pause(SHARD, term(5, 0));
     router.up(THERE, false);
@@ -245,7 +249,7 @@ fn a_connection_is_held_when_a_shard_elsewhere_does_not_keep_up_and_goes_on_when
         router,
     } = stand();
     router.up(THERE, false);
-    let leads = [ToEdge::Lead { shards: 0 }, ToEdge::Leading].map(|message| from_there(term(2, 0), message));
+    let leads = [LEAD, ToEdge::Leading].map(|message| from_there(term(2, 0), message));
     router.message(THERE, frame(HERE, &leads));
     let attached = links.said();
     assert_eq!(attached, ["to shard in 2.0"], "it says what it holds");
@@ -272,14 +276,14 @@ fn after_a_link_has_broken_nothing_is_said_in_the_term_it_broke_in() {
         router,
     } = stand();
     router.up(THERE, false);
-    let leads = [ToEdge::Lead { shards: 0 }, ToEdge::Leading].map(|message| from_there(term(2, 0), message));
+    let leads = [LEAD, ToEdge::Leading].map(|message| from_there(term(2, 0), message));
     router.message(THERE, frame(HERE, &leads));
     links.items();
     router.down(THERE);
     router.up(THERE, true);
     assert!(registry.submit(SHARD, Conn(1), &mut vec![progress(term(2, 0))]));
     assert!(links.items().is_empty());
-    let leads = [ToEdge::Lead { shards: 0 }, ToEdge::Leading].map(|message| from_there(term(2, 1), message));
+    let leads = [LEAD, ToEdge::Leading].map(|message| from_there(term(2, 1), message));
     router.message(THERE, frame(HERE, &leads));
     links.items();
     assert!(registry.submit(SHARD, Conn(1), &mut vec![progress(term(2, 0)), progress(term(2, 1))]));
@@ -297,15 +301,9 @@ fn what_makes_no_sense_breaks_the_link_and_what_is_for_a_former_process_is_refus
     router.message(THERE, Bytes::from_static(b"\xff\xff\xff"));
     assert_eq!(*links.broken.lock().unwrap(), [THERE.node]);
     let former = EdgeId { start: 9, ..HERE };
-    router.message(
-        THERE,
-        frame(former, &[from_there(term(2, 0), ToEdge::Lead { shards: 0 })]),
-    );
+    router.message(THERE, frame(former, &[from_there(term(2, 0), LEAD)]));
     let other = EdgeId { start: 19, ..THERE };
-    router.message(
-        other,
-        frame(HERE, &[from_there(term(2, 0), ToEdge::Lead { shards: 0 })]),
-    );
+    router.message(other, frame(HERE, &[from_there(term(2, 0), LEAD)]));
     assert!(links.items().is_empty(), "it has attached");
     assert!(registry.submit(SHARD, Conn(1), &mut vec![progress(term(2, 0))]));
     assert!(links.items().is_empty());
@@ -352,10 +350,10 @@ fn what_an_edge_holds_leaves_in_parts_that_are_frames() {
         router,
     } = stand();
     router.up(THERE, false);
-    let lead = from_there(term(2, 0), ToEdge::Lead { shards: 0 });
+    let lead = from_there(term(2, 0), LEAD);
     router.message(THERE, frame(HERE, std::slice::from_ref(&lead)));
     links.items();
-    let attaching = crate::edge::Attaching::new(SHARD, 0..2048, term(2, 0), registry);
+    let attaching = crate::edge::Attaching::of_all(&registry, SHARD);
     for conn in 0..8 {
         attaching.add(Attach::Session(Box::new(large(conn))));
     }

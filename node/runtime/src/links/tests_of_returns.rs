@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use heronry_broker::levels::RESUMED_LINKS;
-use heronry_broker::link::{Conn, EdgeId, NodeId, ShardId, Term, ToEdge};
+use heronry_broker::link::{Conn, EdgeId, Lazy, NodeId, ShardId, Term, ToEdge};
 use heronry_broker::shard::ShardMap;
 use heronry_node_telemetry::Traces;
 
@@ -16,6 +16,10 @@ use crate::{
     wire::{self, Item},
 };
 
+const LEAD: ToEdge = ToEdge::Lead {
+    shards: 0,
+    lazy: Lazy::NONE,
+};
 const SHARD: ShardId = ShardId(1);
 const TERM: Term = Term { term: 5, round: 0 };
 
@@ -74,8 +78,8 @@ impl Pair {
             router.set_feature_level(levels[end]);
             End { router, outboxes, wire }
         }));
-        pair.0[0].router.announce(SHARD, TERM, 0, false);
-        pair.0[0].router.announce(SHARD, TERM, 0, true);
+        pair.0[0].router.announce(SHARD, TERM, 0, &LEAD);
+        pair.0[0].router.announce(SHARD, TERM, 0, &ToEdge::Leading);
         pair.connect(false);
         pair.settle();
         assert!(pair.is_served());
@@ -172,7 +176,7 @@ fn both_ends_start_over_if_one_is_below_the_level_and_resume_once_it_is_not() {
         pair.say(1..=1);
         pair.cut();
         pair.connect(true);
-        assert!(!pair.passes(ToEdge::Lead { shards: 0 }) && !pair.is_served());
+        assert!(!pair.passes(LEAD) && !pair.is_served());
         for end in &pair.0 {
             end.router.set_feature_level(RESUMED_LINKS);
         }
@@ -189,7 +193,7 @@ fn an_edge_that_was_taken_for_dead_hears_nothing_of_a_term_until_it_is_asked_to_
     for edge_leads in [false, true] {
         let pair = Pair::at([RESUMED_LINKS; 2]);
         if edge_leads {
-            pair.0[1].router.announce(ShardId(0), TERM, 0, true);
+            pair.0[1].router.announce(ShardId(0), TERM, 0, &ToEdge::Leading);
         }
         pair.cut();
         pair.0[0].router.lost(pair.id(1));
@@ -197,7 +201,7 @@ fn an_edge_that_was_taken_for_dead_hears_nothing_of_a_term_until_it_is_asked_to_
         let detached = || ToEdge::Detached { conn: Conn(1) };
         assert!(!pair.passes(detached()) && !pair.is_served());
         // Messages between two shards may be lost, so all of them start over.
-        assert_eq!(pair.passes(ToEdge::Lead { shards: 0 }), !edge_leads);
+        assert_eq!(pair.passes(LEAD), !edge_leads);
         assert_eq!(pair.passes(ToEdge::Leading), !edge_leads);
         assert_eq!(pair.is_served(), !edge_leads);
     }

@@ -469,7 +469,7 @@ impl Inbox {
         if !queue.here {
             return false;
         }
-        if !matches!(message, ToShard::Attach { .. }) {
+        if !message.is_of_attaching() {
             let bytes = bytes_of(&message) as u64;
             match queue.far.iter_mut().find(|far| far.edge == edge) {
                 Some(far) => (far.messages, far.bytes) = (far.messages + 1, far.bytes + bytes),

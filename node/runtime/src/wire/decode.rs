@@ -6,8 +6,8 @@ use bytes::Bytes;
 use heronry_broker::{
     identity::{LoginGrant, SessionIdentity},
     link::{
-        Addressee, Attachment, Binding, Conn, Delivery, Durable, EdgeId, Fanout, Finding, Forward, Interests,
-        Knowledge, LastItemsRequest, Managed, NodeId, Origin, PresenceBroadcast, Recipient, RelationQuery,
+        Addressee, Attachment, Binding, Call, Conn, Delivery, Durable, EdgeId, Fanout, Finding, Forward, Interests,
+        Knowledge, LastItemsRequest, Lazy, Managed, NodeId, Origin, PresenceBroadcast, Recipient, RelationQuery,
         ResumeRefused, Serial, SessionFlags, SessionId, ShardId, Term, ToEdge, ToPeer, ToReplica, ToShard, UnderWay,
     },
     pubsub::RosterRelation,
@@ -227,6 +227,10 @@ fn to_shard(message: proto::ToShard) -> Read<ToShard> {
             asking: attach.asking.into_iter().map(Conn).collect(),
             last: attach.last,
         },
+        Some(to_shard::Message::AnsweredLead(_)) => ToShard::Answered(Call::Lead),
+        Some(to_shard::Message::AnsweredLeading(_)) => ToShard::Answered(Call::Leading),
+        Some(to_shard::Message::AnsweredRollCall(_)) => ToShard::Answered(Call::RollCall),
+        Some(to_shard::Message::Gone(gone)) => ToShard::Gone(gone.conns.into_iter().map(Conn).collect()),
         None => return no("an unknown message to a shard"),
     })
 }
@@ -290,7 +294,13 @@ fn to_edge(message: proto::ToEdge) -> Read<ToEdge> {
     Ok(match message.message {
         Some(to_edge::Message::Lead(lead)) => ToEdge::Lead {
             shards: super::split::shards(lead.shards)?,
+            lazy: Lazy {
+                xmpp: lead.is_xmpp_lazy,
+                mqtt: lead.is_mqtt_lazy,
+            },
         },
+        Some(to_edge::Message::Pull(pulled)) => ToEdge::Pull(pulled.conns.into_iter().map(Conn).collect()),
+        Some(to_edge::Message::RollCall(credit)) => ToEdge::RollCall { credit },
         Some(to_edge::Message::Leading(_)) => ToEdge::Leading,
         Some(to_edge::Message::Progressing(_)) => ToEdge::Progressing,
         Some(to_edge::Message::Credentials(is)) => {

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use heronry_broker::link::{
-    Addressee, Attachment, Binding, Delivery, Fanout, Finding, Managed, Origin, Serial, SessionFlags, SessionId,
-    ShardId, Term, ToEdge, ToPeer, ToReplica, ToShard, UnderWay,
+    Addressee, Attachment, Binding, Call, Conn, Delivery, Fanout, Finding, Managed, Origin, Serial, SessionFlags,
+    SessionId, ShardId, Term, ToEdge, ToPeer, ToReplica, ToShard, UnderWay,
 };
 use heronry_proto::link::{self as proto, item, origin, to_edge, to_peer, to_replica, to_shard};
 use heronry_xmpp::{
@@ -260,11 +260,20 @@ fn to_shard(message: &ToShard) -> proto::ToShard {
             };
             (0, to_shard::Message::Attach(attach))
         }
+        ToShard::Answered(Call::Lead) => (0, to_shard::Message::AnsweredLead(proto::Empty {})),
+        ToShard::Answered(Call::Leading) => (0, to_shard::Message::AnsweredLeading(proto::Empty {})),
+        ToShard::Answered(Call::RollCall) => (0, to_shard::Message::AnsweredRollCall(proto::Empty {})),
+        ToShard::Gone(gone) => (0, to_shard::Message::Gone(conns(gone))),
     };
     proto::ToShard {
         conn,
         message: Some(message),
     }
+}
+
+fn conns(conns: &[Conn]) -> proto::Conns {
+    let conns = conns.iter().map(|conn| conn.0).collect();
+    proto::Conns { conns }
 }
 
 fn token_request(request: &TokenRequest) -> to_shard::Token {
@@ -305,12 +314,16 @@ fn token_binding(binding: Option<BindingType>) -> proto::TokenBinding {
 
 fn to_edge(message: &ToEdge) -> proto::ToEdge {
     let (conn, message) = match message {
-        ToEdge::Lead { shards } => (
+        ToEdge::Lead { shards, lazy } => (
             0,
             to_edge::Message::Lead(proto::Lead {
                 shards: (*shards).into(),
+                is_xmpp_lazy: lazy.xmpp,
+                is_mqtt_lazy: lazy.mqtt,
             }),
         ),
+        ToEdge::Pull(pulled) => (0, to_edge::Message::Pull(conns(pulled))),
+        ToEdge::RollCall { credit } => (0, to_edge::Message::RollCall(*credit)),
         ToEdge::Progressing => (0, to_edge::Message::Progressing(proto::Empty {})),
         ToEdge::Leading => (0, to_edge::Message::Leading(proto::Empty {})),
         ToEdge::Credentials { conn, credentials } => {

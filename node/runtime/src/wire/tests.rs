@@ -3,8 +3,8 @@ use std::{sync::Arc, time::Duration};
 use heronry_broker::{
     identity::{LoginGrant, SessionIdentity},
     link::{
-        Addressee, Attachment, Binding, Conn, Delivery, Durable, EdgeId, Fanout, Finding, Forward, Interests,
-        Knowledge, LastItemsRequest, Managed, NodeId, Origin, PresenceBroadcast, Recipient, RelationQuery,
+        Addressee, Attachment, Binding, Call, Conn, Delivery, Durable, EdgeId, Fanout, Finding, Forward, Interests,
+        Knowledge, LastItemsRequest, Lazy, Managed, NodeId, Origin, PresenceBroadcast, Recipient, RelationQuery,
         ResumeRefused, Serial, SessionFlags, SessionId, ToReplica, UnderWay,
         copies::{Change, Changed, CopyMessage},
     },
@@ -362,6 +362,8 @@ fn to_shard() -> BoxedStrategy<ToShard> {
         ),
         (vec(attachment(), 0..3), vec(conn(), 0..3), any::<bool>())
             .prop_map(|(sessions, asking, last)| ToShard::Attach { sessions, asking, last }),
+        proptest::sample::select(vec![Call::Lead, Call::Leading, Call::RollCall]).prop_map(ToShard::Answered),
+        vec(conn(), 0..3).prop_map(ToShard::Gone),
     ]
     .boxed()
 }
@@ -462,7 +464,12 @@ fn to_edge() -> BoxedStrategy<ToEdge> {
     ];
     let refused = (error(), any::<Option<u32>>()).prop_map(|(error, h)| ResumeRefused { error, h });
     prop_oneof![
-        any::<u16>().prop_map(|shards| ToEdge::Lead { shards }),
+        any::<(u16, bool, bool)>().prop_map(|(shards, xmpp, mqtt)| {
+            let lazy = Lazy { xmpp, mqtt };
+            ToEdge::Lead { shards, lazy }
+        }),
+        vec(conn(), 0..3).prop_map(ToEdge::Pull),
+        any::<u32>().prop_map(|credit| ToEdge::RollCall { credit }),
         Just(ToEdge::Leading),
         Just(ToEdge::Progressing),
         (conn(), credentials).prop_map(|(conn, credentials)| {

@@ -144,7 +144,10 @@ impl<H: Hooks> Router<'_, H> {
             late: None,
         }));
         let shards = self.engine.config.map.after_split();
-        let message = ToEdge::Lead { shards };
+        let message = ToEdge::Lead {
+            shards,
+            lazy: crate::link::Lazy::NONE,
+        };
         io.out.push(Output::AllEdges { term, message });
         if self.engine.feature_level >= crate::levels::SUCCESSION {
             io.send_to_replica(None, term, ToReplica::NewLeader);

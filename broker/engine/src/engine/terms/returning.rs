@@ -6,7 +6,7 @@
 
 use crate::engine::lifecycle::endings::{Ending, Subject};
 use crate::engine::{Hooks, Io, Output, Router, Transaction};
-use crate::link::{EdgeId, ToEdge, ToShard};
+use crate::link::{EdgeId, Lazy, ToEdge, ToShard};
 
 /// How far the round of an edge is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +51,14 @@ impl<H: Hooks> Router<'_, H> {
         if let Some(round @ Round::Ending) = self.engine.returning.get_mut(&edge) {
             *round = Round::Attaching;
             let shards = self.engine.config.map.after_split();
-            self.tell_returned(edge, ToEdge::Lead { shards }, io);
+            self.tell_returned(
+                edge,
+                ToEdge::Lead {
+                    shards,
+                    lazy: Lazy::NONE,
+                },
+                io,
+            );
         }
     }
 

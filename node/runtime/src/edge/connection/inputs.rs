@@ -14,7 +14,6 @@ use super::{Established, Negotiation, Scratch, Task};
 use crate::edge::{
     mailbox::{Taken, ToConnection},
     metrics,
-    registry::{ShardLeadership, SlotLeadership},
     socket::Socket,
     tick::{TICK, Tick},
 };
@@ -51,28 +50,14 @@ impl Task {
                 self.step(scratch, |connection, io| connection.from_shard(message, io));
                 self.is_established(scratch.elapsed);
             }
-            ToConnection::Lead(attaching) => {
-                let known = ShardLeadership {
-                    term: attaching.term(),
-                    ..ShardLeadership::default()
-                };
-                // The connection may have gone on to another shard since.
-                if let Some(told) = self.leadership.get().filter(|it| attaching.slots().contains(&it.slot)) {
-                    let shard = attaching.shard();
-                    self.leadership.set(Some(SlotLeadership { shard, known, ..told }));
-                }
-                attaching.add(self.connection.attach(attaching.slots()));
+            ToConnection::Lead(call) => self.lead(&call),
+            ToConnection::Leading(call) => {
+                self.leading(call.known().epoch, scratch);
+                // The answer to the shard follows the repeats.
+                self.submit(scratch);
             }
-            ToConnection::Leading(shard, term) => {
-                let Some(told) = self.leadership.get() else { return };
-                let now = self.edge.registry.leadership_of(told.slot);
-                // A later term says so itself.
-                if (now.shard, now.known.term) == (shard, term) && now.known.leads && now != told {
-                    self.leadership.set(Some(now));
-                    let slots = now.slot..now.slot + 1;
-                    self.step(scratch, |connection, io| connection.leading(&slots, io));
-                }
-            }
+            ToConnection::Called(call) => self.called(&call, scratch),
+            ToConnection::Standing(shard, known) => self.catch_up(shard, known, scratch),
             ToConnection::Resigned(shard, term) => {
                 if let Some(told) = self.leadership.get_mut()
                     && (told.shard, told.known.term) == (shard, term)

@@ -7,6 +7,7 @@ mod certificate;
 mod credit;
 mod incidents;
 mod inputs;
+mod leadership;
 mod logins;
 mod metering;
 mod outside;
@@ -22,7 +23,7 @@ use std::task::{Context, Poll};
 use std::time::{Duration, SystemTime};
 
 use heronry_broker::{
-    edge::{Connection, Io, Output, Shards, mqtt},
+    edge::{Connection, Io, Output, mqtt},
     link::{Conn, Finding, ShardId, Term, ToShard},
 };
 use heronry_node_clock::SystemRandom;
@@ -37,6 +38,7 @@ use heronry_xmpp::{
 use self::{
     certificate::Certificate,
     credit::LoginCredit,
+    leadership::View,
     logins::Logins,
     reading::{READS, Unread},
 };
@@ -46,7 +48,7 @@ use super::{
     credit::{Sent, Share, cost},
     mailbox::{ConnectionMailbox, ToConnection},
     metrics::{self, Phase},
-    registry::{ConnectionRegistry, SlotLeadership},
+    registry::SlotLeadership,
     socket::Socket,
     tcp::Tcp,
     tick::Tick,
@@ -160,6 +162,8 @@ struct Scratch {
     to: ShardId,
     elapsed: Duration,
     turns: u32,
+    /// Whether the connection is known to be listed in this turn.
+    is_listed: Cell<bool>,
     /// When the turn began, if anything is traced.
     began: Option<SystemTime>,
     /// What is traced and on its way to the device in this turn.
@@ -176,49 +180,11 @@ thread_local! {
         to: ShardId(0),
         elapsed: Duration::ZERO,
         turns: 0,
+        is_listed: Cell::new(false),
         began: None,
         delivering: Vec::new(),
         counts: metering::Counts::default(),
     });
-}
-
-/// The shards as one connection knows them: of its own shard, what it has been told in its turn.
-struct View<'a> {
-    registry: &'a ConnectionRegistry,
-    mailbox: &'a ConnectionMailbox,
-    leadership: &'a Cell<Option<SlotLeadership>>,
-}
-
-impl Shards for View<'_> {
-    fn leading(&self, slot: u16) -> Option<(ShardId, Term)> {
-        let SlotLeadership { shard, known, .. } = match self.leadership.get() {
-            Some(leadership) if leadership.slot == slot => leadership,
-            _ => {
-                let leadership = self.registry.enter_slot(self.mailbox, slot);
-                self.leadership.set(Some(leadership));
-                leadership
-            }
-        };
-        known.leads.then_some((shard, known.term))
-    }
-
-    fn is_elsewhere(&self, slot: u16) -> bool {
-        let leadership = self.leadership.get();
-        leadership.is_some_and(|it| it.slot == slot && it.known.elsewhere)
-    }
-
-    fn has_peers(&self) -> bool {
-        self.registry.has_peers()
-    }
-
-    fn progressed_at(&self, slot: u16) -> Option<Duration> {
-        let leadership = self.leadership.get().filter(|it| it.slot == slot)?;
-        self.registry.progressed_at(Some(leadership.shard))
-    }
-
-    fn any_progressed_at(&self) -> Option<Duration> {
-        self.registry.progressed_at(None)
-    }
 }
 
 impl Task {
@@ -315,6 +281,7 @@ impl Task {
             scratch.bytes = std::mem::take(&mut self.unsent);
         }
         let taken = self.mailbox.take(context.waker());
+        scratch.is_listed.set(taken.is_listed);
         let sent_before = self.taken;
         let (is_due, mut reads) = (taken.tick, READS);
         self.messages(taken, scratch);
@@ -397,6 +364,7 @@ impl Task {
             registry: &self.edge.registry,
             mailbox: &self.mailbox,
             leadership: &self.leadership,
+            is_listed: &scratch.is_listed,
         };
         let mut io = Io {
             shards: &view,
@@ -602,6 +570,9 @@ impl Task {
                 self.due = due;
                 self.edge.registry.connections.tick_at(self.mailbox.conn(), due);
             }
+        }
+        if scratch.is_listed.get() {
+            self.mailbox.rest(self.activity());
         }
         if self.connection.awaits_acceptance() && self.mailbox.wants_accepted() {
             context.waker().wake_by_ref();

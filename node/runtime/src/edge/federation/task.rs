@@ -307,8 +307,8 @@ impl Task {
                 (authenticated.shard, authenticated.term) = (attaching.shard(), None);
                 attaching.add(self.stream.attach());
             }
-            (ToConnection::Leading(shard, term), Some(authenticated)) if authenticated.term != Some(term) => {
-                (authenticated.shard, authenticated.term) = (shard, Some(term));
+            (ToConnection::Leading(call), Some(authenticated)) if authenticated.term != Some(call.known().term) => {
+                (authenticated.shard, authenticated.term) = (call.shard(), Some(call.known().term));
                 self.step(ServerStream::leading);
             }
             (ToConnection::Resigned(_, term), Some(authenticated)) => {

@@ -524,9 +524,8 @@ impl Evaluator {
                 message: ToEdge::Progressing,
             } => self.around.router.progresses(self.id, term),
             Output::AllEdges { term, message } => {
-                let leads = matches!(message, ToEdge::Leading);
                 let shards = self.shard.map().after_split();
-                self.around.router.announce(self.id, term, shards, leads);
+                self.around.router.announce(self.id, term, shards, &message);
             }
             Output::Pause { term } => self.around.router.pause(self.id, term),
             Output::Recover => self.recover_later(),
