@@ -27,7 +27,7 @@ actionlint=$(command -v actionlint) || actionlint=$(tools/conda.sh actionlint-1.
 git ls-files -z '*.py' | xargs -0 "$tools/bin/ruff" check --quiet --no-cache --select E4,E7,E9,F --output-format concise
 "$tools/bin/mypy" --no-error-summary --cache-dir "$tools/mypy" --config-file tools/chart/pyproject.toml tools/chart tools/dist/materials.py
 "$tools/bin/mypy" --no-error-summary --cache-dir "$tools/mypy" --strict --allow-untyped-calls --follow-imports silent \
-  loadtest/compare/{backups,bench*,command,console,disaster,host,idle_devices,imports,million*,outages*,pipeline,postgres,runs,s3,scale_out,searches,soak*,test*,things,throttle,train}.py
+  loadtest/compare/{backups,bench*,command,console,disaster,failover*,host,idle_devices,imports,million*,outages*,pipeline,postgres,runs,s3,scale_out,searches,soak*,test*,things,throttle,train}.py
 git ls-files -z '*.js' '*.mjs' | xargs -0 "$tools/node_modules/.bin/eslint" --config "$tools/eslint.config.mjs"
 
 # The console's requests are checked against the API's description. For that, an event counts as its stream's content.
