@@ -155,6 +155,24 @@ fn who_comes_too_late_hears_how_far_it_had_come() {
     );
 }
 
+/// With a count, the device would take a refused message for delivered.
+#[test]
+fn a_late_device_gets_no_count_if_an_error_was_lost_with_its_session() {
+    let mut broker = broker(|_| ());
+    let (first, id) = managed(&mut broker, "juliet");
+    broker.say(
+        first,
+        "<message to='nobody@example.org/gone' type='groupchat' id='1'><body>one</body></message>",
+    );
+    broker.cut(first);
+    broker.pass(Duration::from_secs(11));
+    let (_, heard) = resume(&mut broker, "juliet", &id, 0);
+    assert!(
+        heard.contains("<failed xmlns='urn:xmpp:sm:3'><item-not-found"),
+        "{heard}"
+    );
+}
+
 /// §4, RFC 6121 §8.5: its sender hears what he would hear if it came now.
 #[test]
 fn what_a_device_never_had_is_treated_as_if_it_had_not_been_there() {

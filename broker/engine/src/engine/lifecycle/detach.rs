@@ -279,11 +279,13 @@ impl Engine {
                 stored = true;
             } else if !queued.voided {
                 let stanza = queued.delivery.addressed(&session.full);
+                self.gone.drops(&session, &stanza);
                 stored |= self.left_over(transaction, &session, is_succeeded, &stanza, queued.delivery.at, io);
             }
         }
         for (key, row) in queue {
             if let Some(stanza) = row.stanza() {
+                self.gone.drops(&session, &stanza);
                 stored |= self.left_over(transaction, &session, is_succeeded, &stanza, Timestamp(row.at), io);
             }
             transaction.delete(key);

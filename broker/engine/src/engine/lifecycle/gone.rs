@@ -9,6 +9,7 @@ use sha2::{Digest, Sha256};
 
 use crate::engine::session::Session;
 use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::stanza::Stanza;
 
 /// The most sessions that are remembered. Full: the oldest is forgotten.
 const REMEMBERED: usize = 4096;
@@ -39,6 +40,14 @@ impl Gone {
             && let Some(first) = self.order.pop_front()
         {
             self.handled.remove(&first);
+        }
+    }
+
+    /// A session ends without having delivered this stanza. If that is an error, the count would pass a refused stanza off as
+    /// handled, so the device gets no count and sends its unacknowledged stanzas again.
+    pub(crate) fn drops(&mut self, session: &Session, stanza: &Stanza) {
+        if let Some(managed) = session.managed.as_ref().filter(|_| stanza.kind.is_error()) {
+            self.handled.remove(&name(&session.full.bare(), &managed.id_hash));
         }
     }
 
