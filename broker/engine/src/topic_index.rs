@@ -13,7 +13,7 @@ pub(crate) const WILDCARDS: [char; 2] = ['+', '#'];
 ///
 /// A sorted map serves as the trie: a level exists if a key begins with it. That needs no memory for inner nodes. A lookup
 /// searches only at the depths where some filter has a wildcard, and the filters of a fleet have theirs at one or two.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Index<V> {
     pub(crate) exact: BTreeMap<Box<str>, V>,
     wild: BTreeMap<Box<str>, V>,
@@ -170,6 +170,19 @@ impl<V> Index<V> {
     pub fn wild_keys_from(&self, from: &str) -> impl Iterator<Item = &str> + use<'_, V> {
         let later = self.wild.range::<str, _>((Bound::Included(from), Bound::Unbounded));
         later.map(|(key, _)| &**key)
+    }
+
+    /// The keys that begin with this text, in no order.
+    pub fn keys_with<'i, 'p>(&'i self, prefix: &'p str) -> impl Iterator<Item = &'i str> + use<'i, 'p, V> {
+        let entries = with_prefix(&self.exact, prefix).chain(with_prefix(&self.wild, prefix));
+        entries.map(|(key, _)| key)
+    }
+
+    /// How many keys are from `from` on and before the later `end`, or `max` if that is less.
+    pub fn count_between(&self, from: &str, end: &str, max: usize) -> usize {
+        let between = (Bound::Included(from), Bound::Excluded(end));
+        let [exact, wild] = [&self.exact, &self.wild].map(|map| map.range::<str, _>(between));
+        exact.chain(wild).take(max).count()
     }
 
     /// The filter of the first key that is not before this text.

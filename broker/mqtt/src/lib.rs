@@ -83,8 +83,6 @@ pub enum Task {
     Counters(String),
     /// A slice of the tail of this part has been read, or cannot be.
     Tail(PartId, Option<Box<streams::Slice>>),
-    /// The term begins anew, to read the subscriptions of a domain that is served again.
-    StartOver,
     /// Another shard has done durable effects that calls or publishes may wait for.
     EffectsDone,
     /// A hosted session is reported to the shard of its account again.

@@ -23,6 +23,7 @@ impl MqttService<'_> {
     pub(crate) fn load_mqtt(&mut self, io: &Io<'_>) -> Result<(), RowsError> {
         self.topics().load_announcements(io)?;
         self.load_splits(io)?;
+        self.load_index(io)?;
         self.load_fleets(io.rows)?;
         self.load_wills(io)
     }

@@ -8,7 +8,7 @@ use super::{Mqtt, Task};
 use heronry_broker_engine::actors::{Answer, Entity};
 use heronry_broker_engine::browse::Browse;
 use heronry_broker_engine::engine::ServiceTask;
-use heronry_broker_engine::engine::{Departure, Effect, Engine, Io, Next, NotRestored, Output, Service, Transaction};
+use heronry_broker_engine::engine::{Departure, Effect, Engine, Io, Next, NotRestored, Service, Transaction};
 use heronry_broker_engine::link::mqtt::peer::EffectBody;
 use heronry_broker_engine::link::{Durable, ShardId};
 use heronry_broker_engine::shard_map::ShardMap;
@@ -56,6 +56,7 @@ impl Service for MqttService<'_> {
     type Collector = Sent;
 
     fn begin_term(&mut self, io: &mut Io<'_>) {
+        self.begin_term_of_index(io);
         self.attach_mqtt_clients(io);
     }
 
@@ -70,6 +71,7 @@ impl Service for MqttService<'_> {
         self.sweep_payloads(io);
         self.tick_counters(io);
         self.tick_queues(io);
+        self.tick_index(io);
         self.announce_routes(io);
         self.sweep_routes(io);
     }
@@ -116,7 +118,6 @@ impl Service for MqttService<'_> {
             Task::RevocationCommitted(home) => self.revocation_committed(home),
             Task::Counters(key) => self.send_retained_counters(&key, io),
             Task::Tail(part, slice) => self.tail_is_read(part, slice, io),
-            Task::StartOver => io.out.push(Output::StartOver),
             Task::EffectsDone => {
                 self.release_calls();
                 self.relieve_strained(io);

@@ -9,6 +9,7 @@ use heronry_xmpp::jid;
 use heronry_broker_engine::engine::Config;
 use heronry_broker_engine::engine::account::push::account_of_pending;
 use heronry_broker_engine::engine::federation::queued_stanza;
+use heronry_broker_engine::link::mqtt::peer::account_of;
 use heronry_broker_engine::split::Heirs;
 use heronry_broker_engine::tables::{OwnSlot, Table};
 
@@ -46,6 +47,13 @@ pub(crate) fn heirs(config: &Config, table: Table, rest: &[u8], value: Option<&V
         Table::HeldResult => Heirs::None,
         Table::Delegation | Table::Exclusion | Table::ThingAccessCopy | Table::TopicGrant => Heirs::All,
 
+        Table::MqttFilter => {
+            let client = std::str::from_utf8(rest).ok().and_then(|key| key.split_once('\0'));
+            client.map_or(Heirs::All, |(_, client)| {
+                Heirs::OfClient(jid::slot(account_of(client)), jid::slot(client))
+            })
+        }
+        Table::MqttFilterLabel => Heirs::All,
         Table::MqttFleet
         | Table::MqttPayload
         | Table::MqttProgress

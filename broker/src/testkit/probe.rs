@@ -26,6 +26,11 @@ pub fn has_granted_levels(shard: &Shard) -> bool {
     config(shard).policies.granted_levels != 0
 }
 
+/// How many subscriptions of MQTT clients the shard's index has in memory.
+pub fn cached_subscriptions(shard: &Shard) -> usize {
+    shard.services().mqtt.sessions.cached_subscriptions()
+}
+
 /// Takes the next time from the shard's clock.
 pub fn stamp(shard: &mut Shard, io: &Io<'_>) -> Timestamp {
     shard.engine.stamp(io)

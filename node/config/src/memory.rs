@@ -75,7 +75,7 @@ impl Config {
             ("limits.storage.write_buffer_bytes_max", &mut limits.storage.write_buffer_bytes_max, 8),
             ("limits.storage.block_cache_bytes_max", &mut limits.storage.block_cache_bytes_max, 16),
             ("limits.shard.entities_bytes_max", &mut limits.shard.entities_bytes_max, 8 * SHARDS),
-            // Leases take twice as much again.
+            // Leases and subscriptions take three times as much again.
             ("limits.mqtt.topic_cache_bytes", &mut limits.mqtt.topic_cache_bytes, 32 * SHARDS),
             ("limits.incident_bytes_max", &mut limits.incident_bytes_max, 64),
         ];
@@ -143,7 +143,7 @@ mod tests {
         for mebibytes in [64, 128, 1000, 65_536] {
             let Config { limits, auth, .. } = load(&format!("{HOOK} memory.budget={mebibytes}MiB")).unwrap();
             let store = limits.storage.write_buffer_bytes_max + limits.storage.block_cache_bytes_max;
-            let shard = limits.shard.entities_bytes_max + 3 * limits.mqtt.topic_cache_bytes;
+            let shard = limits.shard.entities_bytes_max + 4 * limits.mqtt.topic_cache_bytes;
             let entries = (limits.edge.tls_sessions_max + auth.http.cache_entries_max) as usize;
             let all = (store + SHARDS * shard + ENTRY_BYTES * entries + limits.incident_bytes_max) >> 20;
             assert!((mebibytes / 3..mebibytes / 2).contains(&all), "{all} of {mebibytes}");

@@ -30,6 +30,7 @@ pub struct Limits {
     pub qos0_bytes_max: usize,
     /// Memory of each shard for the rights and the last QoS 0 value of topics; beyond it topics are evicted. The leases
     /// that a shard grants, and those that it holds, may each take as much again; beyond it a publish asks its topic.
+    /// So may the subscriptions that are in memory; the others are read from disk.
     #[serde(with = "units::Bytes")]
     pub topic_cache_bytes: usize,
     /// Bytes of a message's payload: `limits.payload_bytes_max`. Beyond: *Quota exceeded*.

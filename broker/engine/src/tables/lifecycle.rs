@@ -140,6 +140,8 @@ impl Table {
             Self::MqttFleet => OnRestore::Afterwards(Afterwards::Everywhere),
             Self::MqttMember => OnRestore::MadeAnew,
             Self::MqttRoute => OnRestore::MadeAnew,
+            Self::MqttFilter => OnRestore::MadeAnew,
+            Self::MqttFilterLabel => OnRestore::BeginsAnew,
             Self::MqttRetained => OnRestore::Afterwards(Afterwards::WithNode),
             Self::MqttProgress | Self::MqttSplit | Self::MqttWill => OnRestore::BeginsAnew,
             Self::MqttSequenced => OnRestore::LeftOut(LeftOut::Sessions),
@@ -256,6 +258,8 @@ impl Table {
             // Its sessions end, and the nodes that it alone owns are deleted, except open topics.
             Self::MqttSession | Self::MqttSubscription | Self::MqttQueue | Self::MqttReceived => OnRemoval::Forgotten,
             Self::MqttFleet | Self::MqttMember => OnRemoval::Forgotten,
+            Self::MqttFilter => OnRemoval::Forgotten,
+            Self::MqttFilterLabel => OnRemoval::Stay,
             Self::MqttRoute | Self::MqttRetained => OnRemoval::Forgotten,
             Self::MqttSequenced | Self::MqttPayload => OnRemoval::Forgotten,
             Self::MqttProgress | Self::MqttSplit | Self::MqttWill => OnRemoval::Stay,

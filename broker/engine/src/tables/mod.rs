@@ -244,6 +244,10 @@ pub enum Table {
     MqttSession = 110,
     /// (client, filter). Written by the account.
     MqttSubscription = 111,
+    /// (qualified filter, client): the index of the subscriptions that are not shared. Written with each.
+    MqttFilter = 164,
+    /// The label of the pubsub services in that index, unless it is the usual one. Written by the shard.
+    MqttFilterLabel = 165,
     /// (client, position): a delivery with QoS 1 or 2 that is not complete. Written by the account and by the shard.
     MqttQueue = 112,
     /// (client, packet identifier): a message with QoS 2 that the client has not released. Written by the account.

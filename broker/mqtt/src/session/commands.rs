@@ -2,6 +2,7 @@
 //! one, and hears when that may have changed, and what may be an answer. It gets a receipt when a command leaves the queue of
 //! a persistent session, in the batch that takes it out.
 
+use super::index::Wanted;
 use super::profiles::may_copy;
 use super::queue::read_queue;
 use super::things::is_momentary;
@@ -15,7 +16,7 @@ use heronry_broker_engine::topic_index::{is_private, unqualified};
 use heronry_broker_pubsub::topic::things::Receivers;
 use heronry_broker_things::{Task, answer_filters, attempts_awaited, why_withheld};
 use heronry_mqtt::topic;
-use heronry_rows::Key;
+use heronry_rows::{Key, Rows};
 use heronry_xmpp::jid::BareJid;
 
 /// The rows of a restored queue among which a command is looked for, from when it was sent.
@@ -24,9 +25,15 @@ const LOOKED_AT_MAX: usize = 256;
 impl Sessions {
     /// See [`Listeners::receivers`](heronry_broker_pubsub::topic::things::Listeners::receivers). Of a client's matching
     /// subscriptions, one with the highest QoS counts.
-    pub(super) fn receivers(&self, facts: &Facts<'_>, account: &str, topic: &str) -> Result<Receivers, Denial> {
+    pub(super) fn receivers(
+        &self,
+        (facts, rows): (&Facts<'_>, &dyn Rows),
+        account: &str,
+        topic: &str,
+    ) -> Result<Receivers, Denial> {
         let (mut receivers, mut denial, clients) = (Receivers::default(), None, [account, "/"].concat());
-        let matching = self.subscriptions.matching_by_owner(topic, &clients);
+        let index = self.subscriptions.view(Wanted::of_clients(topic, &clients), rows);
+        let matching = index.matching_by_owner(topic, &clients);
         let own = Vec::from_iter(matching.take_while(|(name, ..)| name.starts_with(&clients)));
         for of_client in own.chunk_by(|one, other| one.0 == other.0) {
             let Some(&(name, _, &options)) = of_client.iter().max_by_key(|(.., options)| options.qos) else {

@@ -86,10 +86,6 @@ pub(super) fn without_wildcard(filter: &str) -> &str {
 }
 
 impl Consuming {
-    pub(super) fn is_empty(&self) -> bool {
-        self.subscriptions.is_empty()
-    }
-
     /// The clients that have subscribed to a consumer.
     pub(super) fn subscribers(&self) -> impl Iterator<Item = &str> {
         self.subscriptions.keys().map(|name| &**name)

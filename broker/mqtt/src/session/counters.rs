@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use super::delivering::{Recipient, merged};
-use super::{Sessions, TICK_MAX};
+use super::{Client, Sessions, TICK_MAX};
 use crate::MqttService;
 use heronry_broker_engine::engine::Io;
 use heronry_broker_engine::engine::rights::{Content, Facts, ReadPermit, may_read};
@@ -96,13 +96,15 @@ impl Sessions {
 impl MqttService<'_> {
     /// Sends the current values, as retained ones, for the new subscription with this key in the index.
     pub(crate) fn send_retained_counters(&mut self, key: &str, io: &Io<'_>) {
-        if let Some(&options) = self.mqtt.sessions.subscriptions.get(key)
+        if let Some(options) = self.options_at(key, io)
             && let Some((filter, name)) = key.split_once('\0')
         {
             let options = Options {
                 retain_as_published: true,
                 ..options
             };
+            // A subscription that is repeated may be one that the review has not reached.
+            self.mqtt.sessions.watch_counters(name);
             self.send_counters(name, &[(unqualified(filter).to_owned(), options)], true, io);
         }
     }
@@ -142,6 +144,9 @@ impl MqttService<'_> {
             return;
         };
         let mut sent = std::mem::take(sent);
+        if self.client_is(name, io, Client::has_connection) {
+            self.mqtt.sessions.wake(self.engine, name, io);
+        }
         if self.mqtt.sessions.connected_if_awake(name).is_none() {
             // Its next connection gets all values.
             return;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use prost::Message as _;
 
 use super::commands::send_receipt;
+use super::index::Wanted;
 use super::lines::Work;
 use super::packet_ids::lasting_id;
 use super::payloads::{Batch, is_worth_sharing};
@@ -21,7 +22,7 @@ use heronry_broker_engine::link::mqtt::{Delivery, Fanout, Message, Notice, Optio
 use heronry_broker_engine::link::{Conn, EdgeId, ShardId, ToEdge};
 use heronry_broker_engine::tables::mqtt::QueueRow;
 use heronry_broker_engine::tables::{Table, shard_key};
-use heronry_broker_engine::topic_index::split_at_byte;
+use heronry_broker_engine::topic_index::{split_at_byte, unqualified};
 use heronry_broker_pubsub::topic::credit::DELIVERY_BYTES;
 use heronry_rows::Key;
 
@@ -132,9 +133,22 @@ fn progress_key(engine: &Engine, from: ShardId) -> Key {
 
 impl MqttService<'_> {
     /// The clients and options of the subscriptions that match a qualified topic, without shared ones.
-    pub(super) fn subscribers<'s>(&'s self, topic: &str) -> impl Iterator<Item = (&'s str, Options)> + use<'s> {
-        let matching = self.mqtt.sessions.subscriptions.matching(topic).into_iter();
+    pub(super) fn subscribers(&mut self, topic: &str, io: &Io<'_>) -> impl Iterator<Item = (&str, Options)> + use<'_> {
+        let index = self.read_subscriptions(Wanted::first(topic, usize::MAX), io);
+        let matching = index.matching(topic).into_iter();
         matching.filter_map(|(key, options)| Some((split_at_byte(key, 0)?.1, *options)))
+    }
+
+    /// Reads the subscriptions that [`Self::recipients_of`] looks at. It has to precede each call of that.
+    #[inline]
+    pub(super) fn read_recipients(&mut self, deliver: &Deliver, whom: Whom<'_>, io: &Io<'_>) {
+        let count = match whom {
+            _ if deliver.is_for_members => return,
+            Whom::Few => self.slice_size().saturating_add(1),
+            Whom::All => usize::MAX,
+            Whom::Slice(_) => return,
+        };
+        self.read_subscriptions(Wanted::first(&deliver.publication.topic, count), io);
     }
 
     /// The clients that get a publication; `None` if they are not [few](Whom::Few). A member of a group may be there
@@ -149,19 +163,21 @@ impl MqttService<'_> {
         let may_open = sessions.opening.is_empty()
             || deliver.readers.are_of_shadow
             || publication.messages.iter().any(|message| message.retain);
+        let (index, may_be_queue) = (
+            sessions.subscriptions.as_read(),
+            unqualified(&publication.topic).starts_with('$'),
+        );
         let matching = match whom {
             _ if deliver.is_for_members => Vec::new(),
-            Whom::Few => sessions
-                .subscriptions
-                .matching_at_most(&publication.topic, self.slice_size())?,
-            Whom::All => sessions.subscriptions.matching(&publication.topic),
+            Whom::Few => index.matching_at_most(&publication.topic, self.slice_size())?,
+            Whom::All => index.matching(&publication.topic),
             Whom::Slice(slice) => subscriptions_in(slice),
         };
         let subscriptions = matching.into_iter().filter_map(|(key, options)| {
             let client = split_at_byte(key, 0)?.1;
             let is_left_out = (options.no_local && client == publication.publisher)
                 || (!may_open && sessions.opening.contains_key(key))
-                || (!sessions.consuming.is_empty() && self.is_to_queue(key))
+                || (may_be_queue && self.is_to_queue(key))
                 || !deliver.readers.contains(client, self.engine.config());
             (!is_left_out).then(|| (client, Recipient::of(*options)))
         });
@@ -199,7 +215,7 @@ impl MqttService<'_> {
             if self.may_leave(&deliver) && self.deliver_at_most_once(&deliver, Whom::Few, None, io).is_some() {
                 return;
             }
-            if self.few_subscriptions(&deliver).is_some() {
+            if self.few_subscriptions(&deliver, io).is_some() {
                 return self.deliver_in_turn(deliver, None, io);
             }
         }
@@ -258,6 +274,7 @@ impl MqttService<'_> {
         let qos = messages.first().map_or(0, |message| message.qos);
         let (mut conns, mut retrieving): (Vec<((EdgeId, Recipient), _)>, _) = (Vec::new(), Vec::new());
         let mut declined = Vec::new();
+        self.read_recipients(deliver, whom, io);
         for (name, recipient) in self.recipients_of(deliver, whom, io)? {
             if qos.min(recipient.qos) == 0
                 && let Some(client) = self.mqtt.sessions.read(self.engine, name, io)
@@ -360,6 +377,7 @@ impl MqttService<'_> {
         io: &mut Io<'_>,
     ) {
         let (done, publication) = (self.progress_of(source, io), &deliver.publication);
+        self.read_recipients(&deliver, whom, io);
         let mut recipients = self.recipients_of(&deliver, whom, io).unwrap_or_default();
         recipients.sort_by_key(|(client, _)| *client);
         let has_volatile = recipients.iter().any(|(_, recipient)| recipient.qos == 0);

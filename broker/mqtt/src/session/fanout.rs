@@ -8,6 +8,7 @@
 use std::sync::Arc;
 
 use super::delivering::Whom;
+use super::index::Wanted;
 use crate::{MqttService, Task};
 use heronry_broker_engine::actors::audience::{Gap, Member, Slice, Update};
 use heronry_broker_engine::actors::node_actor::{SliceAnswer, SliceRequest};
@@ -48,12 +49,13 @@ impl MqttService<'_> {
     }
 
     /// How many subscriptions a delivery is for; `None` if they are more than a slice.
-    pub(super) fn few_subscriptions(&self, deliver: &Deliver) -> Option<usize> {
+    pub(super) fn few_subscriptions(&mut self, deliver: &Deliver, io: &Io<'_>) -> Option<usize> {
         if deliver.is_for_members {
             return Some(0);
         }
-        let (max, index) = (self.slice_size(), &self.mqtt.sessions.subscriptions);
-        Some(index.count_matching(&deliver.publication.topic, max.saturating_add(1))).filter(|count| *count <= max)
+        let (topic, too_many) = (&deliver.publication.topic, self.slice_size().saturating_add(1));
+        let index = self.read_subscriptions(Wanted::first(topic, too_many), io);
+        Some(index.count_matching(topic, too_many)).filter(|count| *count < too_many)
     }
 
     /// Tells the actors of the topics that match a qualified filter that a client's subscription to it has changed.
@@ -111,7 +113,7 @@ impl MqttService<'_> {
         let Some((name, mut fanout)) = self.mqtt.sessions.fanouts.remove_entry(topic) else {
             return;
         };
-        let slice = self.current_slice(topic, answer);
+        let slice = self.current_slice(topic, answer, io);
         let whom = Whom::Slice(&slice);
         match (fanout.source, &mut fanout.rowless) {
             (None, _) => _ = self.deliver_at_most_once(&fanout.deliver, whom, None, io),
@@ -159,22 +161,33 @@ impl MqttService<'_> {
     }
 
     /// The slice that an actor has answered with, as it is now. The actor is told one that it lacks.
-    fn current_slice(&mut self, topic: &str, answer: SliceAnswer) -> Arc<Slice> {
+    fn current_slice(&mut self, topic: &str, answer: SliceAnswer, io: &Io<'_>) -> Arc<Slice> {
         let entity = Entity::Topic(topic.into());
         let gap = match answer.slice {
             Ok(slice) if self.engine.actors().is_current(&entity, &slice) => return slice,
             Ok(slice) => Gap::at(slice.from.clone()),
             Err(gap) => gap,
         };
-        let slice = self.fill(topic, gap);
+        let slice = self.fill(topic, gap, io);
         self.engine.actors().tell(&entity, Update::Slice(slice.clone()));
         Arc::new(slice)
     }
 
     /// The slice that begins at a gap. Its last client has all its subscriptions in it.
-    fn fill(&self, topic: &str, gap: Gap) -> Slice {
-        let (sessions, from) = (&self.mqtt.sessions, String::from_utf8_lossy(&gap.from).into_owned());
-        let mut matching = sessions.subscriptions.matching_by_owner(topic, &from).peekable();
+    fn fill(&mut self, topic: &str, gap: Gap, io: &Io<'_>) -> Slice {
+        let from = String::from_utf8_lossy(&gap.from).into_owned();
+        // A filter has one entry for each client, and one more tells where the next slice begins.
+        let wanted = Wanted {
+            first: &from,
+            ..Wanted::first(topic, self.slice_size().saturating_add(1))
+        };
+        self.read_subscriptions(wanted, io);
+        let sessions = &self.mqtt.sessions;
+        let mut matching = sessions
+            .subscriptions
+            .as_read()
+            .matching_by_owner(topic, &from)
+            .peekable();
         let (mut members, mut room) = (Vec::new(), self.slice_size());
         while room > 0
             && let Some(&(client, ..)) = matching.peek()

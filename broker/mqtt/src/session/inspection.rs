@@ -1,6 +1,7 @@
 //! Inspection of sessions by operators: filters, will and queue of one client, the subscribers of a topic, and the
 //! messages that a session loses.
 
+use super::index::Wanted;
 use super::queue::read_queue;
 use crate::MqttService;
 use crate::rows::{Position, client_key, session_key};
@@ -61,7 +62,9 @@ impl MqttService<'_> {
     /// The subscribers among this shard's sessions; in the topic's shard also the members of shared subscriptions.
     pub(crate) fn inspect_subscribers(&self, page: &SubscribersOf, io: &Io<'_>) -> Findings {
         let sessions = &self.mqtt.sessions;
-        let plain = sessions.subscriptions.matching(&page.topic).into_iter();
+        let wanted = Wanted::first(&page.topic, page.from as usize + PAGE);
+        let index = sessions.subscriptions.view(wanted, &self.engine.rows(io));
+        let plain = index.matching(&page.topic).into_iter();
         let plain = plain.filter_map(|(key, options)| {
             let (filter, client) = key.split_once('\0')?;
             let connected = sessions.read(self.engine, client, io)?.has_connection();
@@ -97,8 +100,9 @@ impl MqttService<'_> {
 
     /// Has the topics answer an operator, with the subscriptions of this shard's sessions.
     pub(crate) fn browse_with_sessions(&mut self, ticket: u64, request: &Browse, io: &mut Io<'_>) -> bool {
-        let subscriptions = &self.mqtt.sessions.subscriptions;
-        let subscribed = |topic: &str, max: usize| subscriptions.count_matching(topic, max);
+        let (index, rows) = (&self.mqtt.sessions.subscriptions, io.rows);
+        let subscribed =
+            |topic: &str, max: usize| index.view(Wanted::first(topic, max), rows).count_matching(topic, max);
         PubsubService::new(self.engine, self.pubsub).browse_topics(ticket, request, subscribed, io)
     }
 

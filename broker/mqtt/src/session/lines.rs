@@ -218,7 +218,7 @@ impl MqttService<'_> {
         };
         let mut recipients = 0;
         if let Some(deliver) = deliver {
-            let Some(few) = self.few_subscriptions(deliver) else {
+            let Some(few) = self.few_subscriptions(deliver, io) else {
                 self.begin_fanout(ticket, source, deliver.clone(), io);
                 return 0;
             };

@@ -253,9 +253,9 @@ impl MqttService<'_> {
         self.deliver_to_clients(transaction, deliveries.collect(), io)
     }
 
-    pub(super) fn clients_subscribed(&self, to: &Jid, name: &str, io: &Io<'_>) -> Vec<(String, Recipient)> {
+    pub(super) fn clients_subscribed(&mut self, to: &Jid, name: &str, io: &Io<'_>) -> Vec<(String, Recipient)> {
         let recipients = if to.is_bare() {
-            merged(self.subscribers(&format!("{to}/{name}")))
+            merged(self.subscribers(&format!("{to}/{name}"), io))
         } else {
             // The index would yield the whole fleet of the account.
             let own = self.subscriptions_of_client(to.as_str(), "$xmpp/", io).into_iter();

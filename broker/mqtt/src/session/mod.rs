@@ -3,7 +3,7 @@
 //!
 //! `lifecycle` connects and ends them, `takeover` asks both connections before one replaces the other, `wills`
 //! publishes wills. The `sequencer` keeps a connection's `requests` in order and publishes its messages, with QoS 2
-//! `exactly_once`; `subscribing` is for filters. `delivering` finds a message's subscribers,
+//! `exactly_once`; `subscribing` is for filters. `delivering` finds a message's subscribers in the `index`,
 //! and `queue` has their unacknowledged deliveries: in memory (`rowless`) or as rows, which may share `payloads`.
 //! `packet_ids` numbers them.
 //! Actors help with a `fanout` to many, for which later work waits in `lines`, and with a long queue, a `backlog`.
@@ -29,6 +29,7 @@ mod fleet;
 mod hooks;
 mod identities;
 mod in_turn;
+mod index;
 mod inspection;
 mod known;
 mod lifecycle;
@@ -60,11 +61,11 @@ use std::time::Duration;
 
 use heronry_broker_engine::engine::{Config, Effect, Transaction};
 use heronry_broker_engine::identity::SessionIdentity;
+use heronry_broker_engine::link::mqtt::Notice;
 use heronry_broker_engine::link::mqtt::peer::{Publish, account_of};
-use heronry_broker_engine::link::mqtt::{Notice, Options};
 use heronry_broker_engine::link::{Conn, EdgeId, NodeId, ShardId, ToEdge};
 use heronry_broker_engine::tables::mqtt::SessionRow;
-use heronry_broker_engine::topic_index::{Index, is_private, split_at_byte};
+use heronry_broker_engine::topic_index::{is_private, split_at_byte};
 use heronry_broker_pubsub::topic::credit::Credit;
 use heronry_xmpp::jid::BareJid;
 
@@ -86,7 +87,8 @@ pub struct Sessions {
     /// How many sessions an account has besides its first, if any.
     further: BTreeMap<Box<str>, usize>,
     /// Subscriptions that are not shared, by qualified filter and client.
-    subscriptions: Index<Options>,
+    subscriptions: index::Cache,
+    upkeep: index::Upkeep,
     routing: routing::Routing,
     /// The deadline of each session without a connection.
     deadlines: BTreeSet<(u64, Box<str>)>,

@@ -101,7 +101,8 @@ impl Sessions {
             let client = key.split_once('\0').unwrap_or_default().1;
             self.clients.is_awake_and(client, Client::has_no_profile)
         };
-        let subscribers = self.subscriptions.matching_at_most(topic, LOOKED_AT_MAX);
+        let index = self.subscriptions.cached(topic);
+        let subscribers = index.and_then(|index| index.matching_at_most(topic, LOOKED_AT_MAX));
         subscribers.is_some_and(|subscribers| subscribers.iter().all(is_plain))
     }
 }

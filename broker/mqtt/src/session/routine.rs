@@ -23,6 +23,7 @@ pub fn is_routine_request(engine: &Engine, mqtt: &Mqtt, pubsub: &Pubsub, request
             || asks_twin(engine, &request.client, &message.topic)
             || recording::matches(engine, &topic)
             || mqtt.sessions.may_answer(&request.client)
+            || (lacks_subscribers(mqtt, &topic) && pubsub.topics.may_reach_here(engine, &topic))
             || (engine.may_have_profiles() && request_meets_profile(mqtt, &request.client, &topic))
     };
     mqtt.sequencer.needs_no_row(&request.client)
@@ -37,6 +38,7 @@ pub fn is_routine_request(engine: &Engine, mqtt: &Mqtt, pubsub: &Pubsub, request
 /// Whether a message of another shard reads no row.
 pub fn is_routine_message(engine: &Engine, mqtt: &Mqtt, pubsub: &Pubsub, message: &PeerMessage) -> bool {
     match &message.body {
+        _ if message_lacks_subscribers(engine, mqtt, pubsub, message) => false,
         _ if engine.may_have_profiles() && message_meets_profile(engine, mqtt, message) => false,
         Some(PeerBody::Publish(publish)) => pubsub
             .topics
@@ -48,6 +50,24 @@ pub fn is_routine_message(engine: &Engine, mqtt: &Mqtt, pubsub: &Pubsub, message
         Some(PeerBody::Deliver(_) | PeerBody::Probe(_) | PeerBody::Echo(_)) => true,
         Some(PeerBody::Renew(renewal)) => renewal.vacant_filter.is_none(),
         Some(PeerBody::Renewed(_) | PeerBody::Recall(_)) => true,
+        _ => false,
+    }
+}
+
+/// Whether a delivery for a qualified topic may have to read rows.
+fn lacks_subscribers(mqtt: &Mqtt, topic: &str) -> bool {
+    mqtt.sessions.subscriptions.cached(topic).is_none()
+}
+
+/// The same for the topics that this step could deliver for.
+fn message_lacks_subscribers(engine: &Engine, mqtt: &Mqtt, pubsub: &Pubsub, message: &PeerMessage) -> bool {
+    let lacks = |topic: &str| lacks_subscribers(mqtt, topic);
+    match &message.body {
+        Some(PeerBody::Publish(publish)) => {
+            !publish.is_sequenced && lacks(&publish.topic) && pubsub.topics.may_reach_here(engine, &publish.topic)
+        }
+        Some(PeerBody::Deliver(deliver)) => lacks(&deliver.publication.topic),
+        Some(PeerBody::Reply(reply)) => mqtt.sequencer.delivered_in(engine.id(), message.call, reply).any(lacks),
         _ => false,
     }
 }

@@ -5,11 +5,11 @@
 //! [pattern](heronry_broker_pubsub::topic::patterns). A route too many costs only needless deliveries, so those of wildcards
 //! may be withdrawn late. They are in every shard, this one too, where a *sweep* finds the ones that nobody needs.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::qualified;
 use super::subscribing::Scope;
-use crate::{MqttService, Task};
+use crate::MqttService;
 use heronry_broker_engine::engine::{Config, Io, Transaction};
 use heronry_broker_engine::levels;
 use heronry_broker_engine::link::ShardId;
@@ -20,6 +20,9 @@ use heronry_broker_pubsub::topic::patterns::{pattern_in, pattern_key, pattern_of
 
 /// Subscriptions of one pattern in a shard from which it gets a route.
 const PATTERN_MIN: usize = 2;
+
+/// Patterns that are counted, once the index of subscriptions is in rows. Beyond: the rare ones are dropped.
+const PATTERNS_MAX: usize = 16_384;
 
 /// Subscribers of a filter that are looked at to find out whether it needs a route of its own. Beyond: it gets one.
 const SUBSCRIBERS_MAX: usize = 16;
@@ -35,8 +38,10 @@ const LEFT_MAX: usize = 65_536;
 #[derive(Debug, Default)]
 pub(super) struct Routing {
     patterns: BTreeMap<Box<str>, Pattern>,
-    /// The domains that were not served when the term began. Their subscriptions are only rows, and keep their routes.
-    unserved: BTreeSet<Box<str>>,
+    /// The key in the index from which subscriptions are not counted yet. No pattern is withdrawn before all are.
+    uncounted_from: Option<String>,
+    /// Whether patterns have been dropped since the count began. None is withdrawn before they are counted anew.
+    has_dropped: bool,
     /// Where the sweep goes on, and whether another one follows.
     sweep_from: Option<(Swept, String)>,
     wants_sweep: bool,
@@ -68,13 +73,39 @@ pub(super) enum Withdrawal {
 }
 
 impl Routing {
-    /// Counts a subscription less, and returns whether it was the pattern's last.
-    fn release(&mut self, pattern: &str) -> bool {
-        let Some(known) = self.patterns.get_mut(pattern) else {
-            return false;
-        };
-        known.subscriptions -= 1;
-        known.subscriptions == 0 && self.patterns.remove(pattern).is_some()
+    /// Forgets the patterns, and has the review of the index count them.
+    pub(super) fn count_anew(&mut self) {
+        self.patterns.clear();
+        (self.uncounted_from, self.has_dropped, self.wants_sweep) = (Some(String::new()), false, true);
+    }
+
+    /// Where the review goes on, unless it is over.
+    pub(super) fn uncounted_from(&self) -> Option<&str> {
+        self.uncounted_from.as_deref()
+    }
+
+    /// The review is about to count the subscriptions before this key, or with `None` all that are left.
+    pub(super) fn count_until(&mut self, next: Option<String>) {
+        if next.is_none() {
+            self.patterns.retain(|_, known| known.subscriptions > 0);
+        }
+        self.uncounted_from = next;
+    }
+
+    /// Whether a pattern that is not counted has no subscription. If only another count could tell, that begins.
+    fn knows_all_patterns(&mut self) -> bool {
+        if self.has_dropped && self.uncounted_from.is_none() {
+            self.count_anew();
+        }
+        self.uncounted_from.is_none()
+    }
+
+    fn drop_rare_patterns(&mut self) {
+        self.has_dropped = true;
+        self.patterns.retain(|_, known| known.subscriptions >= PATTERN_MIN);
+        if self.patterns.len() > PATTERNS_MAX / 2 {
+            self.patterns.clear();
+        }
     }
 
     /// Has the sweep withdraw a route, if that is wanted and there is room. Returns whether it does.
@@ -86,33 +117,41 @@ impl Routing {
 }
 
 impl MqttService<'_> {
-    /// Counts a subscription that a new leader has read.
-    pub(super) fn inherit_route(&mut self, name: &str, scope: &Scope<'_>) {
-        if let Some(pattern) = self.pattern_of(&scope.filter, name) {
-            let known = self.mqtt.sessions.routing.patterns.entry(pattern.into()).or_default();
-            known.subscriptions += 1;
+    /// Counts the subscription with this key in the index, or its end, unless the review is still to come there.
+    pub(super) fn count_pattern(&mut self, key: &str, is_added: bool) {
+        let is_behind = self
+            .mqtt
+            .sessions
+            .routing
+            .uncounted_from()
+            .is_none_or(|from| key < from);
+        let parts = key.split_once('\0').filter(|_| is_behind);
+        let Some(pattern) = parts.and_then(|(filter, name)| self.pattern_of(filter, name)) else {
+            return;
+        };
+        if is_added && self.mqtt.sessions.routing.patterns.len() >= PATTERNS_MAX && self.is_indexed() {
+            self.mqtt.sessions.routing.drop_rare_patterns();
         }
-    }
-
-    /// Notes a client whose subscription a new leader cannot index.
-    pub(super) fn leave_unrouted(&mut self, name: &str) {
-        let domain = account_of(name).split_once('@').map(|(_, domain)| domain);
-        let domain = domain.filter(|domain| service_of(self.engine.config(), domain).is_none());
-        self.mqtt.sessions.routing.unserved.extend(domain.map(Box::from));
+        let patterns = &mut self.mqtt.sessions.routing.patterns;
+        if is_added {
+            patterns.entry(pattern.into()).or_default().subscriptions += 1;
+        } else if let Some(known) = patterns.get_mut(&*pattern).filter(|known| known.subscriptions > 1) {
+            known.subscriptions -= 1;
+        } else {
+            patterns.remove(&*pattern);
+        }
     }
 
     /// Gives a subscription that has entered the index a route, unless it has one.
     pub(super) fn add_route(&mut self, transaction: &mut Transaction, name: &str, scope: &Scope<'_>, io: &mut Io<'_>) {
-        if let Some(pattern) = self.pattern_of(&scope.filter, name) {
-            let patterns = &mut self.mqtt.sessions.routing.patterns;
-            patterns.entry(pattern.as_str().into()).or_default().subscriptions += 1;
-            if self.announce_pattern(transaction, &pattern, io) {
-                return;
-            }
+        if let Some(pattern) = self.pattern_of(&scope.filter, name)
+            && self.announce_pattern(transaction, &pattern, io)
+        {
+            return;
         }
-        let has_own_route = |other: &str| other != name && self.pattern_of(&scope.filter, other).is_none();
-        let subscribers = self.mqtt.sessions.subscriptions.owners_of(&scope.filter);
-        if !subscribers.take(SUBSCRIBERS_MAX).any(has_own_route) {
+        let subscribers = self.subscribers_of(&scope.filter, SUBSCRIBERS_MAX, io);
+        let has_own_route = |other: &String| other != name && self.pattern_of(&scope.filter, other).is_none();
+        if !subscribers.iter().any(has_own_route) {
             self.send_routes(transaction, name, scope, Some(Options::default()), false, io);
         }
     }
@@ -129,17 +168,18 @@ impl MqttService<'_> {
         // A route that this shard does not have yet starts a sweep when it arrives.
         let pattern = self.pattern_of(&scope.filter, name);
         if let Some(pattern) = &pattern
-            && self.mqtt.sessions.routing.release(pattern)
+            && !self.mqtt.sessions.routing.patterns.contains_key(&**pattern)
             && self
                 .pubsub
                 .topics
                 .routes
                 .has_pattern(pattern, self.engine.id(), &self.engine.config().map)
+            && self.mqtt.sessions.routing.knows_all_patterns()
             && !self.mqtt.sessions.routing.leaves_to_sweep(withdrawal)
         {
             self.send_pattern(transaction, pattern, false, io);
         }
-        if !self.mqtt.sessions.subscriptions.contains(&scope.filter)
+        if !self.has_subscribers(&scope.filter, io)
             && (pattern.is_none() || self.pubsub.topics.routes.contains(&self.key_of(&scope.filter)))
             && !(is_wild(&scope.filter) && self.mqtt.sessions.routing.leaves_to_sweep(withdrawal))
         {
@@ -150,12 +190,11 @@ impl MqttService<'_> {
     /// Takes a route of any shard.
     pub(crate) fn route_arrives(&mut self, transaction: &mut Transaction, route: Route, io: &mut Io<'_>) {
         if route.row.is_some_and(|row| row.target() == self.engine.id()) {
-            let sessions = &self.mqtt.sessions;
             let is_unneeded = match pattern_in(&route.key) {
-                Some(pattern) => !sessions.routing.patterns.contains_key(pattern),
+                Some(pattern) => !self.mqtt.sessions.routing.patterns.contains_key(pattern),
                 None => self
                     .own_filter_in(&route.key)
-                    .is_some_and(|filter| !sessions.subscriptions.contains(filter)),
+                    .is_some_and(|filter| !self.has_subscribers(filter, io)),
             };
             self.mqtt.sessions.routing.wants_sweep |= is_unneeded;
         }
@@ -165,10 +204,8 @@ impl MqttService<'_> {
     /// Whether a filter needs a route of its own, because a subscriber has no pattern with one. Patterns that are worth a
     /// route get it.
     pub(super) fn needs_route(&mut self, transaction: &mut Transaction, filter: &str, io: &mut Io<'_>) -> bool {
-        let subscribers = self.mqtt.sessions.subscriptions.owners_of(filter);
-        let patterns = subscribers
-            .take(SUBSCRIBERS_MAX + 1)
-            .map(|name| self.pattern_of(filter, name));
+        let subscribers = self.subscribers_of(filter, SUBSCRIBERS_MAX + 1, io);
+        let patterns = subscribers.iter().map(|name| self.pattern_of(filter, name));
         let patterns = Option::<Vec<_>>::from_iter(patterns).filter(|all| all.len() <= SUBSCRIBERS_MAX);
         !patterns.is_some_and(|all| all.iter().all(|it| self.announce_pattern(transaction, it, io)))
     }
@@ -176,14 +213,8 @@ impl MqttService<'_> {
     /// Withdraws the next routes of wildcards that no subscription needs. Each term and each feature level begins with a sweep.
     pub(crate) fn sweep_routes(&mut self, io: &mut Io<'_>) {
         let (routing, level) = (&mut self.mqtt.sessions.routing, self.engine.feature_level());
-        if routing
-            .unserved
-            .iter()
-            .any(|domain| service_of(self.engine.config(), domain).is_some())
-        {
-            let mut transaction = Transaction::of_shard();
-            transaction.cause(Task::StartOver);
-            return self.engine.finish(transaction, io);
+        if routing.uncounted_from.is_some() {
+            return;
         }
         routing.wants_sweep |= std::mem::replace(&mut routing.level, level) != level;
         if routing.sweep_from.is_none() && std::mem::take(&mut routing.wants_sweep) {
@@ -243,7 +274,10 @@ impl MqttService<'_> {
         if swept == Swept::Filters && !self.needs_route(transaction, &name, io) {
             let scope = Scope::of_qualified(self.engine.config(), name, None);
             self.send_routes(transaction, "", &scope, None, false, io);
-        } else if swept == Swept::Patterns && !self.mqtt.sessions.routing.patterns.contains_key(&*name) {
+        } else if swept == Swept::Patterns
+            && !self.mqtt.sessions.routing.patterns.contains_key(&*name)
+            && !self.mqtt.sessions.routing.has_dropped
+        {
             self.send_pattern(transaction, &name, false, io);
         }
     }
@@ -285,14 +319,20 @@ impl MqttService<'_> {
 
     /// Sends the route of a pattern if that is due, and returns whether this leader has done so.
     fn announce_pattern(&mut self, transaction: &mut Transaction, pattern: &str, io: &mut Io<'_>) -> bool {
-        let routing = &mut self.mqtt.sessions.routing;
+        let (routing, routes) = (&mut self.mqtt.sessions.routing, &self.pubsub.topics.routes);
+        // Before the count is over, a former leader's route shows that the pattern is worth one.
+        let has_had_route = routing.uncounted_from.is_some()
+            && routes.has_pattern(pattern, self.engine.id(), &self.engine.config().map);
+        if has_had_route && !routing.patterns.contains_key(pattern) {
+            routing.patterns.insert(pattern.into(), Pattern::default());
+        }
         let Some(known) = routing.patterns.get_mut(pattern) else {
             return false;
         };
         if known.is_announced {
             return true;
         }
-        known.is_announced = known.subscriptions >= PATTERN_MIN
+        known.is_announced = (known.subscriptions >= PATTERN_MIN || has_had_route)
             && self.engine.feature_level() >= levels::PATTERN_ROUTES
             && self.pubsub.topics.routes.admits(pattern);
         let is_announced = known.is_announced;

@@ -57,6 +57,7 @@ impl MqttService<'_> {
         whom: Whom<'_>,
         io: &mut Io<'_>,
     ) -> AtOnce {
+        self.read_recipients(deliver, whom, io);
         let Some(mut recipients) = self.recipients_of(deliver, whom, io) else {
             return AtOnce::Later;
         };

@@ -72,13 +72,15 @@ impl MqttService<'_> {
     /// Announces the routes of the next filters, as far as the outboxes have room that publishes do not need.
     pub(crate) fn announce_routes(&mut self, io: &mut Io<'_>) {
         let mut announced = 0;
+        // Without the counts of patterns, each filter would get a route of its own.
         while announced < TICK_EFFECTS
-            && let Some(from) = &self.mqtt.sessions.splits.unannounced
+            && self.mqtt.sessions.routing.uncounted_from().is_none()
+            && let Some(from) = self.mqtt.sessions.splits.unannounced.clone()
         {
-            let Some(filter) = self.mqtt.sessions.subscriptions.first_filter_from(from) else {
+            let Some(filter) = self.first_filter_from(&from, io) else {
                 return self.end_announcing(io);
             };
-            let scope = Scope::of_qualified(self.engine.config(), filter.to_owned(), None);
+            let scope = Scope::of_qualified(self.engine.config(), filter, None);
             if self.is_behind(scope.shards(), io) {
                 return;
             }

@@ -4,6 +4,7 @@
 
 use prost::Message;
 
+use super::index::index_key;
 use super::retained::Retrieval;
 use super::routing::Withdrawal;
 use super::sequencer::{Call, Running};
@@ -384,18 +385,17 @@ impl MqttService<'_> {
             }
             self.engine.note_confirmed(transaction);
         }
-        let Ok(scope) = Scope::of(self.engine.config(), name, filter) else {
-            return;
-        };
-        let options = row.map(|row| row.options);
-        if let Some(retrieval) = client
-            .retrieval
-            .as_mut()
-            .filter(|_| row.is_none() && scope.group.is_none())
-        {
+        client.shares |= topic::shared(filter).is_some();
+        let (scope, options) = (
+            Scope::of(self.engine.config(), name, filter),
+            row.map(|row| row.options),
+        );
+        if let (Some(retrieval), Ok(scope @ Scope { group: None, .. }), None) = (&mut client.retrieval, &scope, row) {
             retrieval.cancel(&scope.filter);
         }
-        match (self.index_subscription(name, &scope, options), options) {
+        self.index_subscription(transaction, (name, filter), (former.map(|row| row.options), options));
+        let Ok(scope) = scope else { return };
+        match (former.is_some() != row.is_some(), options) {
             _ if scope.group.is_some() && !is_changed => {}
             _ if scope.group.is_some() => self.send_routes(transaction, name, &scope, options, connected, io),
             // Subscriptions below `$SYS` that were stored at feature level 9 have no routes.
@@ -418,40 +418,17 @@ impl MqttService<'_> {
 
     /// Takes a subscription from its row, in a new term.
     pub(crate) fn load_subscription(&mut self, name: &str, filter: &str, row: SubscriptionRow) {
+        self.load_into_index(name, filter, row.options);
         let Some(client) = self.mqtt.sessions.clients.if_awake_mut(name) else {
             return;
         };
         client.subscriptions += 1;
-        self.expect_repeats();
+        client.shares |= topic::shared(filter).is_some();
         self.mqtt.sessions.tally.count(name, Figure::Subscriptions, 1);
-        if let Ok(scope) = Scope::of(self.engine.config(), name, filter) {
-            if self.index_subscription(name, &scope, Some(row.options)) {
-                self.inherit_route(name, &scope);
-            }
-            self.mqtt.sessions.consuming.note(name, filter, Some(row.options));
-        } else {
-            self.leave_unrouted(name);
-        }
+        self.mqtt.sessions.consuming.note(name, filter, Some(row.options));
         if row.awaits_retained {
             self.request_retained(name, filter, row.options);
         }
-    }
-
-    /// Updates the index of subscriptions, and returns whether it has gained or lost one. Shared ones are not in it.
-    fn index_subscription(&mut self, name: &str, scope: &Scope<'_>, options: Option<Options>) -> bool {
-        let sessions = &mut self.mqtt.sessions;
-        if scope.group.is_some() {
-            if let Some(client) = sessions.clients.if_awake_mut(name) {
-                client.shares = true;
-            }
-            return false;
-        }
-        if options.is_some() && is_system(unqualified(&scope.filter)) {
-            sessions.watch_counters(name);
-        }
-        let former = sessions.subscriptions.replace(&index_key(&scope.filter, name), options);
-        self.subscription_changed(name, &scope.filter);
-        former.is_some() != options.is_some()
     }
 
     /// Records in the routes of a client's shared subscriptions whether it is connected.
@@ -520,8 +497,4 @@ impl MqttService<'_> {
         };
         rows.into_iter().filter_map(decoded).collect()
     }
-}
-
-fn index_key(filter: &str, client: &str) -> String {
-    [filter, "\0", client].concat()
 }

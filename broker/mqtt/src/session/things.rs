@@ -6,6 +6,7 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
+use super::index::Wanted;
 use super::{Client, qualified};
 use crate::{Mqtt, MqttService};
 use heronry_broker_engine::commands::{ANSWER_BYTES_MAX, ANSWERS};
@@ -21,16 +22,18 @@ use heronry_broker_engine::tables::mqtt::QueueRow;
 use heronry_broker_engine::topic_index::is_private;
 use heronry_broker_pubsub::topic::things::{COMMAND, Listeners, PUBLISHED, Receivers, below_prefix};
 use heronry_mqtt::Reason;
+use heronry_rows::Rows;
 use heronry_xmpp::jid::{BareJid, Jid, local_account};
 use heronry_xmpp::stanza::{MessageType, Stanza};
 use heronry_xmpp::xep::iot::{self, NS_HERONRY};
 use heronry_xmpp::xml::Element;
 
 impl Listeners for Mqtt {
-    fn listens(&self, config: &Config, account: &BareJid, topic: &str) -> bool {
+    fn listens(&self, config: &Config, rows: &dyn Rows, account: &BareJid, topic: &str) -> bool {
         let (sessions, clients) = (&self.sessions, [account.as_str(), "/"].concat());
         let is_here = qualified(config, account.as_str(), topic).is_some_and(|topic| {
-            let subscribers = sessions.subscriptions.matching_by_owner(&topic, &clients);
+            let index = sessions.subscriptions.view(Wanted::of_clients(&topic, &clients), rows);
+            let subscribers = index.matching_by_owner(&topic, &clients);
             let mut own = subscribers.take_while(|(client, ..)| client.starts_with(&clients));
             own.any(|(client, ..)| sessions.clients.is_awake_and(client, Client::has_connection))
         });
@@ -48,8 +51,14 @@ impl Listeners for Mqtt {
         }
     }
 
-    fn receivers(&self, facts: &Facts<'_>, account: &BareJid, topic: &str) -> Result<Receivers, Denial> {
-        self.sessions.receivers(facts, account.as_str(), topic)
+    fn receivers(
+        &self,
+        facts: &Facts<'_>,
+        rows: &dyn Rows,
+        account: &BareJid,
+        topic: &str,
+    ) -> Result<Receivers, Denial> {
+        self.sessions.receivers((facts, rows), account.as_str(), topic)
     }
 
     fn commands_change(&self, account: Option<&BareJid>) {
@@ -171,7 +180,7 @@ impl MqttService<'_> {
         let config = Arc::clone(self.engine.config());
         for start in [EVENTS, &*config.things.shadow_prefix] {
             let is_used = |start: String| {
-                let first = self.mqtt.sessions.subscriptions.first_filter_from(&start);
+                let first = self.first_filter_from(&start, io);
                 first.is_some_and(|filter| filter.starts_with(&start))
             };
             if !start.is_empty() && qualified(&config, client, start).is_some_and(is_used) {

@@ -15,6 +15,7 @@ use heronry_broker_engine::levels;
 use heronry_broker_engine::link::mqtt::peer::{Audience, Deliver, EffectBody, Member, Publication};
 use heronry_broker_engine::link::mqtt::things::Screened;
 use heronry_broker_engine::topic_index::unqualified;
+use heronry_rows::Rows;
 use heronry_xmpp::jid::{BareJid, local_account};
 
 /// What the topics begin with by which a thing speaks JSON.
@@ -49,7 +50,7 @@ pub const TOLD: &str = "told";
 pub trait Listeners {
     /// Whether a connected client of the account has subscribed to `$things/events`, to a delta of the account's shadows, or to
     /// a command of its profile.
-    fn listens(&self, config: &Config, account: &BareJid, topic: &str) -> bool;
+    fn listens(&self, config: &Config, rows: &dyn Rows, account: &BareJid, topic: &str) -> bool;
 
     /// Whether a client in the account's own shard is connected.
     fn is_connected(&self, account: &BareJid) -> bool;
@@ -61,7 +62,13 @@ pub trait Listeners {
     ///
     /// # Errors
     /// Some have subscribed, and none may.
-    fn receivers(&self, facts: &Facts<'_>, account: &BareJid, topic: &str) -> Result<Receivers, Denial>;
+    fn receivers(
+        &self,
+        facts: &Facts<'_>,
+        rows: &dyn Rows,
+        account: &BareJid,
+        topic: &str,
+    ) -> Result<Receivers, Denial>;
 
     /// The shard has commands, and those of this account have changed.
     fn commands_change(&self, account: Option<&BareJid>);

@@ -398,6 +398,11 @@ fn a_removed_domain_leaves_nothing_to_its_successor_and_takes_nothing_of_others(
         [Table::PubsubNode, Table::MqttRetained, Table::Room, Table::Policy].map(|table| world.rows_in(table))
     };
     assert_eq!(rows(&world), [101, 101, 2, 1]);
+    for name in ["yve.acme/away", "ann/away"] {
+        let away = world.subscriber(name, "orders/+", 1);
+        world.leave_silently(away);
+    }
+    assert_eq!(world.rows_in(Table::MqttFilter), 2);
 
     world.change_domain(DomainChange::to(ACME, DomainState::Removing));
     for account in [ROOT, YVE, ZED] {
@@ -414,7 +419,7 @@ fn a_removed_domain_leaves_nothing_to_its_successor_and_takes_nothing_of_others(
     assert_in(&world.heard_by(ANN), "<destroy");
     world.change_domain(DomainChange::to(ACME, DomainState::NotAdded));
     world.sleep(5);
-    assert_eq!(rows(&world), [1, 1, 1, 0]);
+    assert_eq!((rows(&world), world.rows_in(Table::MqttFilter)), ([1, 1, 1, 0], 1));
     // The items of deleted nodes go a few with each tick.
     assert!(world.until(200, |world| world.rows_in(Table::PubsubItem) == 1));
     let again = world.change_domain(DomainChange::to(ACME, DomainState::Added));

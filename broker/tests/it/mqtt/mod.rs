@@ -16,6 +16,7 @@ mod formats;
 mod groups;
 mod identities;
 mod imports;
+mod index;
 mod labels;
 mod leases;
 mod offices;
@@ -61,9 +62,10 @@ use heronry_xmpp::xml::{Element, Limits, StreamPrefixes};
 pub(crate) const USERS: [&str; 6] = ["ann", "bob", "cy", "dan", "eve", "fay"];
 
 /// The tables that these tests back up and restore.
-pub(crate) const TABLES: [Table; 9] = [
+pub(crate) const TABLES: [Table; 10] = [
     Table::MqttSession,
     Table::MqttSubscription,
+    Table::MqttFilter,
     Table::MqttQueue,
     Table::MqttReceived,
     Table::MqttRoute,

@@ -264,6 +264,8 @@ fn what_users_had_is_there_after_a_restore_and_no_table_is_forgotten() {
     }
     // Conversations have no MQTT clients: `mqtt::sessions` restores a backup with rows of all these.
     seen.extend(crate::mqtt::TABLES.map(|table| table as u8));
+    // `mqtt::index` has another label.
+    seen.insert(Table::MqttFilterLabel as u8);
     // A backup has no wills.
     seen.insert(Table::MqttWill as u8);
     // A restored cluster has its own splits.

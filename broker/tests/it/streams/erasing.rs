@@ -129,9 +129,12 @@ fn no_row_has_anything_of_an_erased_account_also_when_leaders_fail_or_after_a_sp
             world.publish(bob, message("spBv1.0/about/NBIRTH/e", "secret", 1));
         }
         world.answer_all(member, Reason::UNSPECIFIED_ERROR);
+        let away = world.subscriber("ann/away", "secret/filter", 1);
+        world.leave_silently(away);
         world.sleep(40);
         let before = tables_with(&world, "secret");
         for table in [
+            Table::MqttFilter,
             Table::ThingTwin,
             Table::MqttRetained,
             Table::PubsubItem,

@@ -64,7 +64,7 @@ pub(super) fn way<'a>(cx: &Evaluation<'a>, topic: &str) -> Result<Way<'a>> {
             format!("{service}/{topic}"),
             Facts::new(config, cx.rows.before, cx.engine.own_slot()),
         );
-        return Ok(match clients.receivers(&facts, &cx.home, &topic) {
+        return Ok(match clients.receivers(&facts, cx.rows.before, &cx.home, &topic) {
             Ok(receivers) if receivers.members.is_empty() => Way::Closed(UNSUBSCRIBED),
             Ok(receivers) => Way::Mqtt(topic, receivers),
             Err(denial) => Way::Denied(denial.error()),

@@ -34,7 +34,7 @@ pub(super) fn ask_for_receipt(cx: &mut Evaluation<'_>, id: String) -> bool {
     let topic = format!("{}/{EVENTS}", cx.home);
     let receivers = cx
         .listeners
-        .and_then(|clients| clients.receivers(&facts, &cx.home, &topic).ok());
+        .and_then(|clients| clients.receivers(&facts, cx.rows.before, &cx.home, &topic).ok());
     let is_kept = receivers.is_some_and(|receivers| !receivers.persistent.is_empty())
         && cx.engine.feature_level() >= levels::REDELIVERED_COMMANDS;
     if is_kept {

@@ -42,7 +42,7 @@ impl Migration {
     /// The tables that it fills, and that earlier versions do not have.
     pub const fn tables(self) -> &'static [Table] {
         match self {
-            Self::Subscriptions => &[],
+            Self::Subscriptions => &[Table::MqttFilter, Table::MqttFilterLabel],
         }
     }
 

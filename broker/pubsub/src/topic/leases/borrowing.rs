@@ -224,3 +224,16 @@ pub(super) fn renewal(vacant_filter: Option<&str>, io: &Io<'_>) -> PeerBody {
         vacant_filter: vacant_filter.map(str::to_owned),
     })
 }
+
+impl crate::topic::Topics {
+    /// Whether a message may be delivered in this shard before another shard or a row has been asked about its topic.
+    pub fn may_reach_here(&self, engine: &Engine, topic: &str) -> bool {
+        let (here, config) = (engine.id(), engine.config());
+        let lender = self.borrowing.lenders.get(&config.shard_of(topic));
+        let leased = lender.and_then(|lender| lender.topics.get(topic));
+        let reaches =
+            |access: &Access| access.shards.contains(&here) || self.routes.shards(topic, &config.map).contains(&here);
+        leased.is_some_and(|lease| reaches(&lease.access))
+            || self.cache.current(topic, engine).is_some_and(|access| reaches(&access))
+    }
+}
