@@ -46,6 +46,13 @@ fn deliveries_in_flight_from_several_publishers_survive_their_edge_and_their_lea
             leader_fails(&mut world, &mut draw);
         }
         world.calm();
+        // An edge holds a new leader's deliveries back until those of the former one are acknowledged.
+        for client in clients {
+            for id in Vec::from_iter(world.clients[client].messages[12..].iter().map(|got| got.id)) {
+                world.mqtt_send(client, Packet::PubAck(heronry_mqtt::Ack::new(id)));
+            }
+        }
+        world.calm();
         for client in clients {
             let messages = &world.clients[client].messages;
             assert_eq!(messages.len(), 24, "seed {seed}");
