@@ -79,6 +79,10 @@ pub enum Task {
     Expel(BareJid, &'static str),
     /// The queued ending of this client is carried out.
     End(std::sync::Arc<str>, Cause),
+    /// The ends of the next clients of an account are queued.
+    EndNext(session::ToEnd),
+    /// The wills with this digest are recalled, from this client on.
+    Recall(u64, String),
     /// The new subscription with this key in the index gets the counters below `$SYS`.
     Counters(String),
     /// A slice of the tail of this part has been read, or cannot be.

@@ -4,7 +4,7 @@ use prost::Message;
 
 use super::MqttService;
 use super::rows::{Position, SubscriptionRow, client_key, end_of, split_key};
-use heronry_broker_engine::engine::{Engine, Io, Transaction};
+use heronry_broker_engine::engine::{Io, Transaction};
 use heronry_broker_engine::rows::damaged_row;
 use heronry_broker_engine::tables::Table;
 use heronry_broker_engine::tables::mqtt::{QueueRow, SessionRow};
@@ -25,6 +25,8 @@ impl MqttService<'_> {
         self.load_splits(io)?;
         self.load_index(io)?;
         self.load_fleets(io.rows)?;
+        self.engine.load_mqtt_counts(io)?;
+        self.load_edges(io);
         self.load_wills(io)
     }
 
@@ -35,47 +37,25 @@ impl MqttService<'_> {
         (key, value): (&Key, &Value),
         io: &Io<'_>,
     ) -> Result<Option<Key>, RowsError> {
+        if table != Table::MqttRoute {
+            self.load_into_session_index(table, (key, value), io);
+        }
         let loaded = match table {
             Table::MqttRoute => self.topics().load_route(key, value),
-            Table::MqttMember => self.load_member(key, value),
-            Table::MqttSession => self.load_session(key, value, io),
+            Table::MqttMember => Some(()),
+            Table::MqttSession => SessionRow::decode(&value[..]).ok().map(drop),
             Table::MqttSubscription => split_key(key).and_then(|(name, filter)| {
                 let row = SubscriptionRow::decode(&value[..]).ok()?;
-                self.load_subscription(name, std::str::from_utf8(filter).ok()?, row);
+                self.load_into_index(name, std::str::from_utf8(filter).ok()?, row.options);
                 Some(())
             }),
-            Table::MqttQueue => return self.load_queue(key, io).map(Some),
+            Table::MqttQueue => {
+                let (_, position) = split_key(key).ok_or_else(|| damaged_row(key))?;
+                return Ok(Some(end_of(&key[..key.len() - position.len()])));
+            }
             _ => None,
         };
         loaded.map(|()| None).ok_or_else(|| damaged_row(key))
-    }
-
-    fn load_session(&mut self, key: &Key, value: &Value, io: &Io<'_>) -> Option<()> {
-        let (name, row) = (split_key(key)?.0, SessionRow::decode(&value[..]).ok()?);
-        let identity = self.identity_of_session(name, &row, |account| Engine::account_in(io.rows, account));
-        self.mqtt.sessions.load(name, &row, identity.ok()?);
-        self.note_arrival(name, &row);
-        self.note_grace(name, &row);
-        Some(())
-    }
-
-    /// Takes both ends of a queue, and returns a key beyond it.
-    fn load_queue(&mut self, first: &Key, io: &Io<'_>) -> Result<Key, RowsError> {
-        let (name, position) = split_key(first).ok_or_else(|| damaged_row(first))?;
-        let prefix = first.slice(..first.len() - position.len());
-        let end = end_of(&prefix);
-        let last = io.rows.scan_back(&prefix, &end, 1)?;
-        for key in last.iter().map(|(key, _)| key).chain([first]) {
-            self.load_queue_row(name, key).ok_or_else(|| damaged_row(key))?;
-        }
-        Ok(end)
-    }
-
-    fn load_queue_row(&mut self, name: &str, key: &Key) -> Option<()> {
-        let position = Position::of_key(key)?;
-        self.engine.advance_clock(position.seq);
-        self.mqtt.sessions.load_queued(name, position);
-        Some(())
     }
 
     /// Restores a row of a session, in a batch of its own. A persistent session comes back without its connection and
@@ -86,7 +66,7 @@ impl MqttService<'_> {
         // The slot of a hosted session may now be in the shard of its account.
         let key = &client_key(self.engine, table, name, rest);
         match (table, self.has_session(name, io)) {
-            (Table::MqttSession, false) if !self.is_member(name) => {
+            (Table::MqttSession, false) if !self.is_member(name, io) => {
                 let (row, now) = (SessionRow::decode(value.clone()).ok()?, self.engine.stamp(io).0);
                 if row.expiry > 0 && !row.is_ending {
                     let sent = if row.left_at == 0 { now } else { row.sent };
@@ -98,8 +78,7 @@ impl MqttService<'_> {
                         is_restored: true,
                         ..row
                     };
-                    let identity = self.identity_of_session(name, &row, |account| self.engine.account(account, io));
-                    self.mqtt.sessions.load(name, &row, identity.ok()?);
+                    self.restore_client(name, &row, io);
                     transaction.put(key.clone(), &row);
                     self.report_member(&mut transaction, name, &row, io);
                 }
@@ -111,7 +90,7 @@ impl MqttService<'_> {
             }
             (Table::MqttReceived, true) if rest.len() == size_of::<u32>() => transaction.put(key.clone(), &true),
             (Table::MqttQueue, true) => {
-                self.load_queue_row(name, key)?;
+                self.restore_queued(&mut transaction, name, Position::of_key(key)?, io);
                 // The outboxes of this cluster count anew.
                 let (mut row, origin) = (QueueRow::decode(value.clone()).ok()?, None);
                 // The thing may have carried out its control since, and only open commands are paused.

@@ -3,10 +3,9 @@
 
 use heronry_broker_engine::engine::Engine;
 use heronry_broker_engine::link::mqtt::Options;
-use heronry_broker_engine::link::mqtt::peer::account_of;
-use heronry_broker_engine::tables::{Table, named_key};
+use heronry_broker_engine::tables::Table;
+pub(super) use heronry_broker_engine::tables::mqtt::{client_key, slot_of_client};
 use heronry_rows::Key;
-use heronry_xmpp::jid;
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(super) struct SubscriptionRow {
@@ -81,18 +80,6 @@ pub(super) struct ProgressRow {
     pub(super) client: String,
     #[prost(uint64, tag = "3")]
     pub(super) rows: u64,
-}
-
-pub(super) fn client_key(engine: &Engine, table: Table, client: &str, rest: &[u8]) -> Key {
-    named_key(slot_of_client(engine, client), table, client, rest)
-}
-
-/// The slot of a [`client_key`].
-pub(super) fn slot_of_client(engine: &Engine, client: &str) -> u16 {
-    match jid::slot(account_of(client)) {
-        slot if engine.config().map.shard_of(slot) == engine.id() => slot,
-        _ => jid::slot(client),
-    }
 }
 
 /// The client of a [`client_key`], and the rest.

@@ -72,6 +72,9 @@ impl Service for MqttService<'_> {
         self.tick_counters(io);
         self.tick_queues(io);
         self.tick_index(io);
+        self.tick_unfinished(io);
+        self.engine.migrate_mqtt_index(io);
+        self.mqtt.tick_cache(io);
         self.announce_routes(io);
         self.sweep_routes(io);
     }
@@ -83,7 +86,7 @@ impl Service for MqttService<'_> {
 
     fn cut(&mut self, transaction: &mut Transaction, map: &ShardMap, io: &mut Io<'_>) -> Result<(), RowsError> {
         super::session::note_cut(self.engine, transaction, map, io);
-        Ok(())
+        self.engine.cut_mqtt_counts(transaction, map, io)
     }
 
     fn perform(&mut self, task: Task, io: &mut Io<'_>) {
@@ -108,10 +111,10 @@ impl Service for MqttService<'_> {
             Task::CopiedToTwin(client) => self.try_again(&client, io),
             Task::WillReturned(client, will) => self.will_is_published(&client, will, io),
             Task::Page(page) => self.deliver_page(*page, io),
-            Task::Expel(account, why) => {
-                self.disconnect_clients(&account.into(), why, io);
-            }
+            Task::Expel(account, why) => self.disconnect_clients(&account.into(), why, io),
             Task::End(client, cause) => self.end_client(&client, cause, io),
+            Task::EndNext(rest) => self.end_next_clients(rest, io),
+            Task::Recall(digest, from) => self.recall_slice(digest, &from, io),
             Task::Report(client) => self.report_again(&client, io),
             Task::Settle(client) => self.settle_again(&client, io),
             Task::Revoked(account, row) => self.end_revocation(&account, row, io),

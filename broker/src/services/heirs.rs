@@ -45,6 +45,7 @@ pub(crate) fn heirs(config: &Config, table: Table, rest: &[u8], value: Option<&V
         Table::Outbox | Table::OutboxLast | Table::InboxLast => Heirs::None,
         // Nor does a result wait for one.
         Table::HeldResult => Heirs::None,
+        Table::MqttSessionIndex => heronry_broker_engine::engine::mqtt_index::heirs(rest),
         Table::Delegation | Table::Exclusion | Table::ThingAccessCopy | Table::TopicGrant => Heirs::All,
 
         Table::MqttFilter => {

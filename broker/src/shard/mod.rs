@@ -119,11 +119,12 @@ impl Shard {
         let (stats, pubsub) = (self.engine.stats(), &self.services.pubsub);
         let (connected, disconnected) = match self.engine.is_loading() {
             true => (0, 0),
-            false => self.services.mqtt.sessions.counts(),
+            false => self.engine.mqtt_sessions(),
         };
         Stats {
             attached: stats.attached + connected,
             detached: stats.detached + disconnected,
+            awake_clients: self.services.mqtt.sessions.count_awake(),
             notifications: pubsub.notifications(),
             behind: pubsub.behind,
             has_sinks: self.engine.is_leading() && crate::streams::has_sinks(&self.engine),
@@ -404,6 +405,7 @@ impl Shard {
         let result = step(&mut router, io);
         router.perform_ready(io);
         router.settle_meter();
+        self.services.mqtt.end_step(&self.engine, io);
         result
     }
 }
@@ -422,11 +424,15 @@ impl Shard {
     }
 
     /// The identities of an account's sessions in this shard, those of XMPP first.
-    pub(crate) fn identities_of(&self, account: &str) -> Vec<heronry_broker_engine::identity::SessionIdentity> {
+    pub(crate) fn identities_of(
+        &self,
+        account: &str,
+        rows: &dyn Rows,
+    ) -> Vec<heronry_broker_engine::identity::SessionIdentity> {
         let sessions = self.engine.sessions().of_account(account).iter();
         let sessions = sessions.filter_map(|index| Some(self.engine.session(*index)?.identity.clone()));
         sessions
-            .chain(self.services.mqtt.sessions.identities_of(account))
+            .chain(self.services.mqtt.sessions.identities_of(&self.engine, account, rows))
             .collect()
     }
 }

@@ -43,8 +43,8 @@ pub fn priorities(shard: &Shard) -> Vec<Option<i8>> {
 }
 
 /// The identities of an account's sessions, those of XMPP first.
-pub fn identities_of(shard: &Shard, account: &str) -> Vec<SessionIdentity> {
-    shard.identities_of(account)
+pub fn identities_of(shard: &Shard, disk: &dyn heronry_rows::Rows, account: &str) -> Vec<SessionIdentity> {
+    shard.identities_of(account, disk)
 }
 
 /// The version of the credentials of an account, if it exists and can be read.

@@ -85,7 +85,7 @@ fn with_twin(engine: &Engine, clients: &dyn Listeners, name: &ThingName, io: &mu
     twin.sort_unstable_by(|one, other| one.name.cmp(&other.name));
     Ok(Thing {
         twin,
-        is_connected: cx.connected()?.is_some() || clients.is_connected(&cx.home),
+        is_connected: cx.connected()?.is_some() || clients.is_connected(cx.engine, cx.rows.before, &cx.home),
         ..record.to_thing(&cx.home)
     })
 }

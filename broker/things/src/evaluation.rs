@@ -139,7 +139,7 @@ impl<'a> Evaluation<'a> {
     /// See [`Listeners::listens`].
     pub(super) fn listens(&self, topic: &str) -> bool {
         self.listeners
-            .is_some_and(|listeners| listeners.listens(self.engine.config(), self.rows.before, &self.home, topic))
+            .is_some_and(|listeners| listeners.listens(self.engine, self.rows.before, &self.home, topic))
     }
 
     /// Whether the home has a row in this group of a [quota](Row::quota). That is cheaper to know than the rows.

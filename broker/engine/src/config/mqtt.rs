@@ -13,6 +13,10 @@ pub struct Limits {
     /// Client identifiers of one account that have a session, connected or not; beyond it CONNECT gets *Quota exceeded*.
     #[serde(with = "units::U32")]
     pub sessions_per_account_max: usize,
+    /// Idle sessions that each shard keeps in memory; beyond it those that were not used lately are only on disk, and are read again when
+    /// they are needed. Sessions with unfinished work stay in any case. With 0 a session leaves memory as soon as it is idle.
+    #[serde(with = "units::U32")]
+    pub awake_sessions_max: usize,
     /// Subscriptions of one session; beyond it a filter gets *Quota exceeded*.
     pub subscriptions_max: u32,
     /// How long a session outlives its connection at most; also the lifetime of a persistent session of MQTT 3.1.1.
@@ -43,6 +47,7 @@ impl Default for Limits {
         Self {
             payload_bytes_max: heronry_xmpp::xep::payload::BYTES_MAX_DEFAULT,
             sessions_per_account_max: 100_000,
+            awake_sessions_max: 65_536,
             subscriptions_max: 50_000,
             session_expiry_max: 90 * 24 * 3600,
             queue_bytes_max: 64 << 20,

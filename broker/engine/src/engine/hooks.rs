@@ -258,9 +258,15 @@ pub trait Clients {
     /// An edge is gone with its sockets. A sweep ends its clients.
     fn edge_died(&mut self, edge: EdgeId);
 
-    /// Queues the ends of those among `limit` clients, beginning at the name `from`, that the sweep ends. Returns the name of the
+    /// Queues the ends of those among `limit` connected clients, beginning at the name `from`, that the sweep ends. Returns the name of the
     /// next client.
-    fn sweep(&mut self, sweep: &super::lifecycle::sweeps::Sweep, from: &str, limit: usize) -> Option<String>;
+    fn sweep(
+        &mut self,
+        sweep: &super::lifecycle::sweeps::Sweep,
+        from: &str,
+        limit: usize,
+        io: &Io<'_>,
+    ) -> Option<String>;
 
     /// Gives a message to the clients of its recipient that have subscribed to messages. Returns whether one took it.
     fn take_message(&mut self, transaction: &mut Transaction, stanza: &Stanza, io: &mut Io<'_>) -> bool;
@@ -291,7 +297,7 @@ pub trait Clients {
     fn remove(&mut self, account: &Jid, io: &mut Io<'_>);
 
     /// Whether an account has too many clients to end them in one step.
-    fn are_many(&self, account: &str, cause: Cause) -> bool;
+    fn are_many(&self, account: &str, cause: Cause, io: &Io<'_>) -> bool;
 
     /// Queues the ends of these accounts' clients, and the request after them.
     fn end_before(&mut self, request: Ending, accounts: &[&str], cause: Cause);
@@ -323,7 +329,7 @@ pub enum AtOnce {
     No,
 }
 
-/// A view of the MQTT clients that reads no row.
+/// A view of the MQTT clients. Only the methods that take an [`Io`] read rows.
 pub trait ClientIndex {
     /// The edges that held connections when the term began.
     fn edges(&self) -> impl Iterator<Item = EdgeId>;
@@ -332,7 +338,7 @@ pub trait ClientIndex {
     fn edges_of_members(&self) -> impl Iterator<Item = EdgeId>;
 
     /// Whether a client of the account may have subscribed to messages.
-    fn may_take_messages(&self, account: &str) -> bool;
+    fn may_take_messages(&self, engine: &Engine, account: &str) -> bool;
 
     /// Whether the account may have clients in other shards. Durable effects end those.
     fn is_fleet(&self, account: &str) -> bool;
@@ -341,28 +347,13 @@ pub trait ClientIndex {
     fn is_revoking_for(&self, shard: ShardId) -> bool;
 
     /// A presence from each connected client at a bare or full address.
-    fn presences(&self, address: &str, type_: PresenceType) -> Vec<Arc<Stanza>>;
+    fn presences(&self, engine: &Engine, address: &str, type_: PresenceType, io: &Io<'_>) -> Vec<Arc<Stanza>>;
 
-    /// The account of each connected client, which may be of another shard.
-    fn connected_accounts(&self) -> impl Iterator<Item = &str>;
+    /// The identity of a client, with the grant of its last login.
+    fn identity_of(&self, engine: &Engine, client: &str, io: &Io<'_>) -> Option<SessionIdentity>;
 
-    /// The connections of the clients at a bare or full address, each with the client's full address.
-    fn connections_at<'s>(&'s self, jid: &'s Jid) -> impl Iterator<Item = ((EdgeId, Conn), &'s str)>;
-
-    /// The clients after a full JID, in the order of theirs, each with its identity if it is connected.
-    fn clients_after<'s>(&'s self, jid: &'s str) -> impl Iterator<Item = (&'s str, Option<&'s SessionIdentity>)>;
-
-    /// The full JID and the identity of each client of an account. One without a connection may still have a will.
-    fn logins_of<'s>(&'s self, account: &'s str) -> impl Iterator<Item = (&'s str, &'s SessionIdentity)>;
-
-    /// All clients but the first `skipped`.
-    fn listed(&self, skipped: usize) -> impl Iterator<Item = SessionInfo>;
-
-    /// An account's clients but the first `skipped`.
-    fn listed_of(&self, account: &BareJid, skipped: usize) -> impl Iterator<Item = SessionInfo>;
-
-    /// The client with this full JID.
-    fn listed_at(&self, client: &str) -> Option<SessionInfo>;
+    /// Up to `max` clients at a bare or full address, without the first `skipped`. The empty address stands for all.
+    fn listed(&self, engine: &Engine, address: &str, skipped_and_max: (usize, usize), io: &Io<'_>) -> Vec<SessionInfo>;
 }
 
 /// Why a client is ended.

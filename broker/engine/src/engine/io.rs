@@ -187,6 +187,8 @@ pub enum Event {
     Deferred,
     /// An actor was passivated because it was `idle`, or for the bound on their `count` or their `bytes`.
     Passivated(&'static str),
+    /// So many MQTT sessions were `woken` from their rows, or have `slept` again.
+    Sleep(&'static str, u64),
     /// An activity of the things service.
     Things(Activity),
     /// An identity has got the status of this name.
@@ -222,6 +224,8 @@ pub struct Stats {
     pub attached: usize,
     /// Sessions without one, waiting to be resumed.
     pub detached: usize,
+    /// MQTT sessions that are in memory.
+    pub awake_clients: usize,
     /// Copies of sessions that this replica holds for a leader.
     pub copies: usize,
     /// Resumable sessions whose edge fails together with this leader, and that have no copy.

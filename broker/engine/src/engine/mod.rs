@@ -21,6 +21,7 @@
 //! - Other shards: [`shards`] has messages and answers, [`durable`] exactly-once effects, and [`shared`] the rows that every
 //!   shard has. [`split`] cuts the shard into its successors.
 //! - Upgrades: [`migrations`] derives new kinds of rows from those of earlier versions.
+//! - MQTT: [`mqtt_index`] has what a leader needs to know of the sessions that sleep.
 //! - Streams: [`streams`] has the catalogs and the ends of the parts, and appends records.
 //! - Other domains: [`foreign`] routes to [`component`] connections and to the queues of [`federation`].
 //! - Load: [`actors`] gives busy entities an actor, and [`overload`] sheds load.
@@ -39,6 +40,7 @@ pub mod hooks;
 mod io;
 pub(crate) mod lifecycle;
 mod migrations;
+pub mod mqtt_index;
 pub(crate) mod operations;
 mod overload;
 #[cfg(feature = "testkit")]
@@ -237,6 +239,7 @@ pub struct Engine {
     /// The copies that this replica holds for another leader.
     held_copies: copies::HeldCopies,
     migrations: migrations::Migrations,
+    mqtt_index: mqtt_index::State,
     /// How far a split is.
     split: split::Splitting,
     /// The cluster's feature level, which decides whether rows and messages that older versions do not know may be
@@ -311,6 +314,7 @@ impl Engine {
             copies: copies::Copies::default(),
             held_copies: copies::HeldCopies::default(),
             migrations: migrations::Migrations::default(),
+            mqtt_index: mqtt_index::State::default(),
             split: split::Splitting::default(),
             feature_level,
         }

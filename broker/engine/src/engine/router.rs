@@ -531,6 +531,7 @@ impl<H: Hooks> Router<'_, H> {
         self.engine.migrations = super::migrations::Migrations::default();
         self.engine.standby.ends_after = None;
         self.engine.meter = crate::quotas::Meter::new(&self.engine.config);
+        self.engine.mqtt_index = super::mqtt_index::State::default();
         *self.hooks = H::default();
     }
 }

@@ -40,7 +40,7 @@ impl Tally {
         }
     }
 
-    pub(super) fn add(&mut self, domain: &str, figure: Figure, change: i64) {
+    pub(crate) fn add(&mut self, domain: &str, figure: Figure, change: i64) {
         match self.0.get_mut(domain) {
             _ if change == 0 => {}
             Some(figures) => figures[figure as usize] += change,
@@ -227,14 +227,17 @@ impl Meter {
     }
 
     /// Ends a step: the meter's own changes and those of the sessions reach the totals.
-    pub(crate) fn settle(&mut self, of_sessions: [&mut Tally; 2]) {
+    pub(crate) fn settle(&mut self, of_sessions: [&mut Tally; 3]) {
         let books = self.books.get_mut();
-        let ([xmpp, mqtt], changes, returned) = (of_sessions, &mut books.changes, &mut books.returned);
-        if xmpp.0.is_empty() && mqtt.0.is_empty() && changes.0.is_empty() && returned.0.is_empty() {
+        let ([xmpp, index, mqtt], changes, returned) = (of_sessions, &mut books.changes, &mut books.returned);
+        if [&*xmpp, &*index, &*mqtt, &*changes, &*returned]
+            .iter()
+            .all(|it| it.0.is_empty())
+        {
             return;
         }
         let mut sums = BTreeMap::<Box<str>, Figures>::new();
-        for (domain, figures) in [xmpp, mqtt, changes, returned]
+        for (domain, figures) in [xmpp, index, mqtt, changes, returned]
             .into_iter()
             .flat_map(|it| std::mem::take(&mut it.0))
         {

@@ -138,7 +138,7 @@ impl Table {
             Self::MqttSession => OnRestore::BelongingFirst,
             Self::MqttSubscription | Self::MqttQueue | Self::MqttReceived => OnRestore::Belonging,
             Self::MqttFleet => OnRestore::Afterwards(Afterwards::Everywhere),
-            Self::MqttMember => OnRestore::MadeAnew,
+            Self::MqttMember | Self::MqttSessionIndex => OnRestore::MadeAnew,
             Self::MqttRoute => OnRestore::MadeAnew,
             Self::MqttFilter => OnRestore::MadeAnew,
             Self::MqttFilterLabel => OnRestore::BeginsAnew,
@@ -257,7 +257,7 @@ impl Table {
             Self::ArchivePreferences | Self::PushRegistrations => OnRemoval::Deleted,
             // Its sessions end, and the nodes that it alone owns are deleted, except open topics.
             Self::MqttSession | Self::MqttSubscription | Self::MqttQueue | Self::MqttReceived => OnRemoval::Forgotten,
-            Self::MqttFleet | Self::MqttMember => OnRemoval::Forgotten,
+            Self::MqttFleet | Self::MqttMember | Self::MqttSessionIndex => OnRemoval::Forgotten,
             Self::MqttFilter => OnRemoval::Forgotten,
             Self::MqttFilterLabel => OnRemoval::Stay,
             Self::MqttRoute | Self::MqttRetained => OnRemoval::Forgotten,

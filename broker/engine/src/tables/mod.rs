@@ -304,6 +304,8 @@ pub enum Table {
     /// (client, nothing or filter): a session in another shard, and its subscriptions to messages from JIDs. Written by
     /// the account.
     MqttMember = 125,
+    /// (kind, …, slot): the index of MQTT sessions, with their deadlines and counts. Written with their rows.
+    MqttSessionIndex = 168,
     /// (digest of an account): its identity, for aggregators that read as it. Written by the shard.
     Delegation = 126,
     /// (domain): the roles whose holders all shards know. Written by the shard.

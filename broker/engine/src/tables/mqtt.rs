@@ -1,11 +1,39 @@
 //! The rows of MQTT sessions that the engine reads too: for searches, quotas and the actors of sessions.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use super::{Table, named_key};
 use crate::devices::Remote;
+use crate::engine::Engine;
 use crate::engine::rights::{Permit, Read};
 use crate::identity::LoginGrant;
 use crate::link::mqtt::Delivery;
-use crate::link::mqtt::peer::Share;
+use crate::link::mqtt::peer::{Share, account_of};
 use crate::link::mqtt::{Message, Origin, SECOND};
+use heronry_rows::Key;
+use heronry_xmpp::jid;
+
+/// The key of a row of a session. It begins with the client's full JID.
+#[inline]
+pub fn client_key(engine: &Engine, table: Table, client: &str, rest: &[u8]) -> Key {
+    named_key(slot_of_client(engine, client), table, client, rest)
+}
+
+/// The slot of a [`client_key`]: that of the account, or that of the full JID if the account is in another shard.
+#[inline]
+pub fn slot_of_client(engine: &Engine, client: &str) -> u16 {
+    match jid::slot(account_of(client)) {
+        slot if engine.config().map.shard_of(slot) == engine.id() => slot,
+        _ => jid::slot(client),
+    }
+}
+
+/// What recognizes the will of a client that returns under another identifier. It is in rows, so it must never change.
+pub fn will_digest(client: &str, will: &Message) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    (account_of(client), &will.topic, &will.payload).hash(&mut hasher);
+    hasher.finish()
+}
 
 /// A session. Times are the shard's microseconds.
 #[derive(Clone, PartialEq, prost::Message)]

@@ -27,10 +27,12 @@ impl Sessions {
     /// subscriptions, one with the highest QoS counts.
     pub(super) fn receivers(
         &self,
-        (facts, rows): (&Facts<'_>, &dyn Rows),
+        engine: &Engine,
+        rows: &dyn Rows,
         account: &str,
         topic: &str,
     ) -> Result<Receivers, Denial> {
+        let facts = &Facts::new(engine.config(), rows, engine.own_slot());
         let (mut receivers, mut denial, clients) = (Receivers::default(), None, [account, "/"].concat());
         let index = self.subscriptions.view(Wanted::of_clients(topic, &clients), rows);
         let matching = index.matching_by_owner(topic, &clients);
@@ -40,8 +42,7 @@ impl Sessions {
                 continue;
             };
             let Some(client) = self
-                .clients
-                .if_awake(name)
+                .read_in(engine, rows, name)
                 .filter(|client| client.state == State::Connected)
             else {
                 continue;

@@ -33,7 +33,7 @@ const MEMBERSHIPS_MAX: usize = 64;
 /// Clients whose last packet identifier is remembered. Full: the first by name is forgotten.
 const LAST_IDS_MAX: usize = 4096;
 
-/// The clients of a shard that have subscribed below `$queue/`.
+/// The clients of a shard that are awake and have subscribed below `$queue/`.
 #[derive(Debug, Default)]
 pub(super) struct Consuming {
     subscriptions: BTreeMap<Box<str>, BTreeMap<ConsumerName, Spellings>>,
@@ -86,9 +86,14 @@ pub(super) fn without_wildcard(filter: &str) -> &str {
 }
 
 impl Consuming {
-    /// The clients that have subscribed to a consumer.
-    pub(super) fn subscribers(&self) -> impl Iterator<Item = &str> {
-        self.subscriptions.keys().map(|name| &**name)
+    /// Whether a client that is awake has subscribed to a consumer, or its connection has had a member.
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.subscriptions.contains_key(name) || self.connections.contains_key(name)
+    }
+
+    /// Forgets the subscriptions of a client that goes to sleep.
+    pub(super) fn forget(&mut self, name: &str) {
+        self.subscriptions.remove(name);
     }
 
     /// Notes a subscription or its end, if it may be to a consumer.

@@ -7,7 +7,7 @@ use heronry_broker_engine::engine::endings::Ending;
 use heronry_broker_engine::engine::hooks::{AtOnce, Cause, Clients, TablesAhead};
 use heronry_broker_engine::engine::session::Receipt;
 use heronry_broker_engine::engine::sweeps::Sweep;
-use heronry_broker_engine::engine::{Findings, Inspect, Io, Loss, Transaction};
+use heronry_broker_engine::engine::{Findings, Inspect, Io, Loss, Migration, Transaction};
 use heronry_broker_engine::identity::Identity;
 use heronry_broker_engine::link::mqtt::Request;
 use heronry_broker_engine::link::mqtt::peer::{PeerBody, account_of};
@@ -26,12 +26,16 @@ impl Clients for MqttService<'_> {
     fn tables_ahead(&self) -> TablesAhead {
         TablesAhead {
             own: vec![Table::MqttRoute],
-            of_slots: vec![
-                Table::MqttMember,
-                Table::MqttSession,
-                Table::MqttSubscription,
-                Table::MqttQueue,
-            ],
+            of_slots: match self.engine.is_migrated(Migration::Sessions) {
+                true if self.is_indexed() => Vec::new(),
+                true => vec![Table::MqttSubscription],
+                false => vec![
+                    Table::MqttMember,
+                    Table::MqttSession,
+                    Table::MqttSubscription,
+                    Table::MqttQueue,
+                ],
+            },
         }
     }
 
@@ -77,6 +81,7 @@ impl Clients for MqttService<'_> {
 
     fn repeat_slice(&mut self, io: &mut Io<'_>) {
         self.repeat_slice_of_calls(io);
+        self.continue_pass(io);
     }
 
     fn member_is_told(&mut self, client: &str, message: MemberMessage, io: &mut Io<'_>) {
@@ -117,8 +122,8 @@ impl Clients for MqttService<'_> {
         self.mqtt.sessions.credits.remove(&edge);
     }
 
-    fn sweep(&mut self, sweep: &Sweep, from: &str, limit: usize) -> Option<String> {
-        self.lose_clients(sweep, from, limit)
+    fn sweep(&mut self, sweep: &Sweep, from: &str, limit: usize, io: &Io<'_>) -> Option<String> {
+        self.lose_clients(sweep, from, limit, io)
     }
 
     fn take_message(&mut self, transaction: &mut Transaction, stanza: &Stanza, io: &mut Io<'_>) -> bool {
@@ -155,8 +160,8 @@ impl Clients for MqttService<'_> {
         self.remove_clients(account, io);
     }
 
-    fn are_many(&self, account: &str, cause: Cause) -> bool {
-        self.has_many_clients(account, cause)
+    fn are_many(&self, account: &str, cause: Cause, io: &Io<'_>) -> bool {
+        self.has_many_clients(account, cause, io)
     }
 
     fn end_before(&mut self, request: Ending, accounts: &[&str], cause: Cause) {
@@ -164,12 +169,7 @@ impl Clients for MqttService<'_> {
     }
 
     fn expire_one(&mut self, io: &mut Io<'_>) -> bool {
-        let first = self.mqtt.sessions.deadlines.first();
-        let is_due = !self.engine.is_restoring() && first.is_some_and(|(at, _)| *at <= io.now.0);
-        if is_due {
-            self.settle_first_deadline(io);
-        }
-        is_due
+        !self.engine.is_restoring() && self.settle_first_deadline(io)
     }
 
     fn inspect(&self, question: &Inspect, io: &Io<'_>) -> Findings {

@@ -9,24 +9,37 @@ use heronry_broker_engine::devices::Contact;
 use heronry_broker_engine::engine::account::management::AccountRow;
 use heronry_broker_engine::engine::{Io, OtherSessions, Transaction, restored_account};
 use heronry_broker_engine::identity::{Identity, LoginGrant, SessionIdentity};
-use heronry_broker_engine::link::mqtt::peer::account_of;
+
 use heronry_broker_engine::tables::mqtt::SessionRow;
 use heronry_mqtt::Reason;
-use heronry_rows::{Key, RowsError, Value};
+use heronry_rows::{Key, Value};
 use heronry_xmpp::jid::BareJid;
 
 impl Sessions {
+    /// The identities of an account's clients in this shard.
     #[cfg(feature = "testkit")]
-    pub fn identities_of(&self, account: &str) -> Vec<SessionIdentity> {
-        self.clients
-            .awake_of(account)
-            .map(|(_, client)| client.identity.clone())
-            .collect()
+    pub fn identities_of(
+        &self,
+        engine: &heronry_broker_engine::engine::Engine,
+        account: &str,
+        rows: &dyn heronry_rows::Rows,
+    ) -> Vec<SessionIdentity> {
+        let names =
+            engine
+                .mqtt_index(rows)
+                .names(heronry_broker_engine::engine::mqtt_index::Kind::Session, account, "");
+        let identity = |name: String| match self.clients.if_awake(&name) {
+            Some(client) => Some(client.identity.clone()),
+            None => Some(self.read_rows(engine, rows, &name)?.client.identity),
+        };
+        names.filter_map(identity).collect()
     }
 
-    /// Gives an account's clients in this shard its new identity. `sessions_per_account_max` bounds them.
+    /// Gives an account's clients in this shard its new identity. Those that sleep get it when they wake.
     pub(super) fn identify_all(&mut self, account: &str, identity: &SessionIdentity) {
         self.consuming.tried_at = None;
+        self.clients.forget_read();
+        self.new_identities.push((account.into(), identity.clone()));
         for client in self.clients.awake_of_mut(account) {
             client.identity = identity.with(client.identity.grant());
         }
@@ -34,32 +47,6 @@ impl Sessions {
 }
 
 impl MqttService<'_> {
-    /// Gives a client the identity of its account, with the grant in its row.
-    ///
-    /// # Errors
-    /// When the account cannot be read.
-    pub(crate) fn identify(&mut self, name: &str, row: &SessionRow, io: &Io<'_>) -> Result<(), RowsError> {
-        let identity = self.identity_of_session(name, row, |account| self.engine.account(account, io))?;
-        if let Some(client) = self.mqtt.sessions.clients.if_awake_mut(name) {
-            client.identity = identity;
-        }
-        Ok(())
-    }
-
-    /// The identity that [`Self::identify`] gives, with `read` for an account of this shard.
-    pub(crate) fn identity_of_session(
-        &self,
-        name: &str,
-        row: &SessionRow,
-        read: impl FnOnce(&BareJid) -> Result<Option<AccountRow>, RowsError>,
-    ) -> Result<SessionIdentity, RowsError> {
-        let account = match (self.home_of(name), BareJid::parse(account_of(name))) {
-            (None, Ok(account)) => SessionIdentity::of(read(&account)?.and_then(|row| row.identity)),
-            _ => self.mqtt.sessions.fleets.identity(account_of(name)),
-        };
-        Ok(account.with(row.grant.as_deref()))
-    }
-
     /// Notes the login of the client with this name at its account, which is of this shard.
     pub(super) fn note_login(
         &mut self,
@@ -93,12 +80,19 @@ impl MqttService<'_> {
         let row = self.engine.row_or_log::<SessionRow>(&key, io);
         let grant = Some(grant);
         let reason = match row.map(|row| SessionRow { grant, ..row }) {
-            Some(row) if self.identify(&frame_ref.client, &row, io).is_ok() => {
+            Some(row) => {
+                let identity =
+                    self.mqtt
+                        .sessions
+                        .identity_in(self.engine, &self.engine.rows(io), &frame_ref.client, &row);
+                if let Some(client) = self.mqtt.sessions.holder_if_awake(&frame_ref) {
+                    client.identity = identity;
+                }
                 self.mqtt.sessions.consuming.tried_at = None;
                 transaction.put(key, &row);
                 Reason::SUCCESS
             }
-            _ => Reason::SERVER_UNAVAILABLE,
+            None => Reason::SERVER_UNAVAILABLE,
         };
         self.finish_step(transaction, frame_ref, reason, io);
     }

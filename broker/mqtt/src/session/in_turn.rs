@@ -1,16 +1,15 @@
 //! Ends of many clients: each is a step of its own, queued among the shard's [endings](heronry_broker_engine::engine::endings).
 
-use std::ops::Bound;
-use std::sync::Arc;
-
 use super::lifecycle::Ending as How;
 use super::subscribing::ENDED_MAX;
+use super::wills::ending_of;
 use super::{Client, State};
 use crate::{MqttService, Task};
 use heronry_broker_engine::engine::Io;
 use heronry_broker_engine::engine::ServiceTask;
 use heronry_broker_engine::engine::endings::{Ending, Subject};
 use heronry_broker_engine::engine::hooks::Cause;
+use heronry_broker_engine::engine::mqtt_index::Kind;
 use heronry_broker_engine::engine::sweeps::Sweep;
 use heronry_mqtt::Reason;
 use heronry_xmpp::jid::Jid;
@@ -18,29 +17,60 @@ use heronry_xmpp::jid::Jid;
 /// Clients of one account that a request ends in its own step.
 const AT_ONCE_MAX: usize = 16;
 
+/// Clients of one account whose ends are queued in one step.
+const QUEUED_AT_ONCE: usize = 128;
+
+/// The rest of the clients that a request ends: an account's own sessions, and then its members.
+#[derive(Debug)]
+pub struct ToEnd {
+    account: Box<str>,
+    cause: Cause,
+    /// Whether it is at the members, and the name at which it goes on.
+    from: (bool, String),
+}
+
+impl ToEnd {
+    fn new(account: &str, cause: Cause) -> Self {
+        let (account, from) = (account.into(), Default::default());
+        Self { account, cause, from }
+    }
+
+    fn into_ending(self) -> (Subject, Ending) {
+        let subject = Subject::Account((*self.account).into());
+        (
+            subject,
+            Ending::Service(ServiceTask::of::<MqttService>(Task::EndNext(self))),
+        )
+    }
+}
+
 impl MqttService<'_> {
-    /// See [`Clients::sweep`](heronry_broker_engine::engine::hooks::Clients::sweep).
-    pub(super) fn lose_clients(&mut self, sweep: &Sweep, from: &str, limit: usize) -> Option<String> {
-        let mut clients = self.mqtt.sessions.clients.awake_from(Bound::Included(from));
-        let is_lost = |it: &Client| it.has_connection() && sweep.ends(it.edge, it.conn, it.state == State::Inherited);
-        let lost = clients.by_ref().take(limit).filter(|(_, client)| is_lost(client));
+    /// See [`Clients::sweep`](heronry_broker_engine::engine::hooks::Clients::sweep). It wakes no client.
+    pub(super) fn lose_clients(&mut self, sweep: &Sweep, from: &str, limit: usize, io: &Io<'_>) -> Option<String> {
+        let sessions = &self.mqtt.sessions;
+        let mut connections = Vec::from_iter(self.engine.mqtt_index(io.rows).connections("", from).take(limit + 1));
+        let next = (connections.len() > limit).then(|| connections.pop()).flatten();
+        let lost = connections.iter().filter(|(name, row)| {
+            let (awake, (edge, conn)) = (sessions.clients.if_awake(name), row.socket());
+            let state = awake.map_or_else(|| sessions.state_on_waking(row.connection), |client| client.state);
+            sweep.ends(edge, conn, state == State::Inherited)
+        });
         self.engine
-            .queue_endings(lost.map(|(name, client)| ending(name, Cause::Lost(client.connection))));
-        clients.next().map(|(name, _)| name.to_string())
+            .queue_endings(lost.map(|(name, row)| ending(name, Cause::Lost(row.connection))));
+        next.map(|(name, _)| name)
     }
 
     /// Whether a request would end more of an account's clients than one step may, or remove a large session.
-    pub(crate) fn has_many_clients(&self, account: &str, cause: Cause) -> bool {
+    pub(crate) fn has_many_clients(&self, account: &str, cause: Cause, io: &Io<'_>) -> bool {
         let is_large = |client: &Client| client.subscriptions > ENDED_MAX || (client.shares && client.queue.is_some());
-        self.clients_to_end(account, cause).nth(AT_ONCE_MAX).is_some()
-            || (matches!(cause, Cause::Removed)
-                && self.mqtt.sessions.clients.awake_of(account).any(|(_, it)| is_large(it)))
+        let clients = self.clients_to_end(&ToEnd::new(account, cause), AT_ONCE_MAX + 1, io);
+        clients.len() > AT_ONCE_MAX
+            || (matches!(cause, Cause::Removed) && clients.iter().any(|(_, name)| self.client_is(name, io, is_large)))
     }
 
-    /// Queues the ends of these accounts' clients, and after them the request that would have ended them all at once.
+    /// Has these accounts' clients ended, and after them the request carried out that would have ended them all at once.
     pub(crate) fn end_clients_before(&mut self, request: Ending, accounts: &[&str], cause: Cause) {
-        let clients = accounts.iter().flat_map(|account| self.clients_to_end(account, cause));
-        let mut endings: Vec<_> = clients.map(|name| ending(name, cause)).collect();
+        let mut endings = Vec::from_iter(accounts.iter().map(|account| ToEnd::new(account, cause).into_ending()));
         let admit = |account: &&str| (Subject::Account((*account).into()), Ending::Admit);
         endings.extend(accounts.iter().map(admit));
         if let Some((_, last)) = endings.last_mut() {
@@ -49,14 +79,37 @@ impl MqttService<'_> {
         self.engine.queue_endings(endings);
     }
 
-    fn clients_to_end<'s>(&'s self, account: &str, cause: Cause) -> impl Iterator<Item = &'s str> + use<'s> {
-        let clients = self.mqtt.sessions.clients.awake_of(account);
-        let ends_sessions = matches!(cause, Cause::Ended(_) | Cause::Removed);
-        let ended = clients.filter(move |(_, client)| client.has_connection() || ends_sessions);
+    /// Queues the ends of the next clients before all other endings, and behind them the search for further ones.
+    pub(crate) fn end_next_clients(&mut self, rest: ToEnd, io: &Io<'_>) {
+        let (mut clients, cause) = (self.clients_to_end(&rest, QUEUED_AT_ONCE + 1, io), rest.cause);
+        if let Some(from) = (clients.len() > QUEUED_AT_ONCE).then(|| clients.pop()).flatten() {
+            self.engine.continue_ending(ToEnd { from, ..rest }.into_ending());
+        }
+        for (_, name) in clients.iter().rev() {
+            self.engine.continue_ending(ending(name, cause));
+        }
+    }
+
+    /// The first of those clients, each with whether it is a member.
+    fn clients_to_end(&self, rest: &ToEnd, max: usize, io: &Io<'_>) -> Vec<(bool, String)> {
+        let ((is_at_members, from), mut clients) = (&rest.from, Vec::new());
+        let ends_sessions = matches!(rest.cause, Cause::Ended(_) | Cause::Removed);
+        if !is_at_members {
+            let kind = if ends_sessions { Kind::Session } else { Kind::Connected };
+            let names = self.engine.mqtt_index(io.rows).names(kind, &rest.account, from);
+            clients.extend(names.take(max).map(|name| (false, name)));
+        }
         // Hosts close the connections of members by themselves.
-        let members = self.mqtt.sessions.fleets.directory.at(account);
-        let members = members.take_while(move |_| ends_sessions).map(|(name, _)| name);
-        ended.map(|(name, _)| name).chain(members)
+        if ends_sessions && clients.len() < max {
+            let members = self.members_at(
+                &rest.account,
+                if *is_at_members { from } else { "" },
+                max - clients.len(),
+                io,
+            );
+            clients.extend(members.into_iter().map(|name| (true, name)));
+        }
+        clients
     }
 
     pub(crate) fn end_client(&mut self, name: &str, cause: Cause, io: &mut Io<'_>) {
@@ -84,10 +137,5 @@ impl MqttService<'_> {
 }
 
 fn ending(client: &str, cause: Cause) -> (Subject, Ending) {
-    let name = Arc::<str>::from(client);
-    let subject = Subject::Client(Arc::clone(&name));
-    (
-        subject,
-        Ending::Service(ServiceTask::of::<MqttService>(Task::End(name, cause))),
-    )
+    ending_of(client, |name| Task::End(name, cause))
 }

@@ -12,6 +12,7 @@ use heronry_broker_engine::devices::events::Arrival;
 use heronry_broker_engine::engine::account::anonymous::is_admitted;
 use heronry_broker_engine::engine::connections::Device;
 use heronry_broker_engine::engine::hooks::Cause;
+use heronry_broker_engine::engine::mqtt_index::Kind;
 use heronry_broker_engine::engine::sweeps::Lost;
 use heronry_broker_engine::engine::{Effect, Event, Io, Output, RefusalReason, Transaction};
 use heronry_broker_engine::identity::{Identity, SessionIdentity};
@@ -125,8 +126,9 @@ impl MqttService<'_> {
         transaction.cause(Task::Connected(client.frame_ref(name, 0), connected));
         let identity = client.identity.clone();
         if let Some(digest) = self.note_arrival(name, &row) {
-            self.recall_wills(digest);
+            self.recall_wills(digest, io);
         }
+        self.note_queue(&mut transaction, name, io);
         self.await_will(name, io);
         self.update_shared_routes(name, true, io);
         self.announce_client(&mut transaction, name, None, io);
@@ -180,10 +182,10 @@ impl MqttService<'_> {
             return Err(Reason::BANNED);
         }
         self.admit_will(name, connect, identity.as_ref(), io)?;
-        let sessions = &self.mqtt.sessions;
-        if !(self.has_session(name, io) || self.is_member(name))
-            && sessions.count_of(account.as_str()) + sessions.fleets.directory.count_of(account.as_str())
+        if !self.has_session(name, io)
+            && self.engine.mqtt_index(io.rows).count_of(account.as_str())
                 >= self.engine.config().limits.mqtt.sessions_per_account_max
+            && !self.is_member(name, io)
         {
             io.count_refusal(RefusalReason::SessionsPerAccount);
             return Err(Reason::QUOTA_EXCEEDED);
@@ -269,14 +271,14 @@ impl MqttService<'_> {
         }
     }
 
-    /// The row of a session without a connection; its deadline is cancelled.
+    /// The row of a session without a connection.
     fn take_disconnected(&mut self, name: &str, io: &Io<'_>) -> Option<SessionRow> {
         if !self.client_is(name, io, |client| !client.has_connection()) {
             return None;
         }
         let mut row: SessionRow = self.engine.row_or_log(&session_key(self.engine, name), io)?;
-        self.mqtt.sessions.deadlines.remove(&(row.deadline(), name.into()));
-        self.take_up_grace(name, &mut row);
+
+        self.take_up_grace(&mut row);
         Some(row)
     }
 
@@ -349,8 +351,7 @@ impl MqttService<'_> {
         };
         client.state = State::Disconnected;
         let (identity, is_restored) = (client.identity.clone(), std::mem::take(&mut client.may_miss_restore));
-        self.mqtt.sessions.tally.count_session(name, true, -1);
-        self.mqtt.sessions.tally.count_session(name, false, 1);
+
         let mut transaction = transaction_of(name);
         self.engine.note_confirmed(&mut transaction);
         transaction.cause(client.notice(Notice::Closed(ending.reason.0.into())));
@@ -408,16 +409,17 @@ impl MqttService<'_> {
         if row.will_at() <= now {
             self.publish_will(transaction, name, &mut row, io);
         } else {
-            self.postpone_will(name, &mut row);
+            self.postpone_will(name, &mut row, io);
         }
         let identity = self
             .mqtt
             .sessions
             .wake(self.engine, name, io)
             .map(|client| client.identity.clone());
-        if is_over && let Some(client) = self.mqtt.sessions.remove(name) {
+        if is_over && let Some(client) = self.mqtt.sessions.clients.remove(name) {
             row.expiry = 0;
-            self.note_left(name);
+            self.note_left(name, io);
+            self.forget_queue(transaction, name, io);
             transaction.delete(session_key(self.engine, name));
             if client.has_sequenced && self.engine.feature_level() >= heronry_broker_engine::levels::SEQUENCER {
                 let keys = [false, true].map(|of_refusals| sequenced_key(self.engine, name, of_refusals));
@@ -468,10 +470,20 @@ impl MqttService<'_> {
         }
     }
 
-    pub(crate) fn settle_first_deadline(&mut self, io: &mut Io<'_>) {
-        if let Some((_, name)) = self.mqtt.sessions.deadlines.pop_first() {
-            self.settle_again(&name, io);
+    /// See [`Clients::expire_one`](heronry_broker_engine::engine::hooks::Clients::expire_one).
+    pub(super) fn settle_first_deadline(&mut self, io: &mut Io<'_>) -> bool {
+        let Some((name, due)) = self.engine.due_mqtt_session(io) else {
+            return false;
+        };
+        let row = self.engine.mqtt_index(io.rows).session(&name);
+        if row.is_none_or(|row| row.left_at == 0 || row.deadline() != due.at) {
+            // The copy of a drill has the entries of its original, and rows without wills.
+            let mut transaction = Transaction::of_shard();
+            transaction.delete(due.key);
+            self.engine.finish(transaction, io);
         }
+        self.settle_again(&name, io);
+        true
     }
 
     /// Settles a session anew, unless it has a connection.
@@ -492,39 +504,31 @@ impl MqttService<'_> {
 
     /// A term begins: connections have `asking_timeout` to resume.
     pub(crate) fn attach_mqtt_clients(&mut self, io: &mut Io<'_>) {
+        self.mqtt.sessions.first_stamp = Some(self.engine.stamp(io).0);
         self.begin_term_of_wills(io);
         self.mqtt.sessions.resume_by = Some(io.elapsed + self.engine.config().limits.asking_timeout);
         self.resume_revocations();
-        self.resume_graces();
+        self.begin_pass(io);
     }
 
-    /// The clients of a bare JID, or the one of a full JID.
-    fn clients_at(&self, jid: &Jid, io: &Io<'_>) -> Vec<String> {
-        let sessions = &self.mqtt.sessions;
-        match jid.is_bare() {
-            true => sessions
-                .clients
-                .awake_of(jid.as_str())
-                .map(|(name, _)| name.to_owned())
-                .collect(),
-            false => Vec::from_iter(self.has_session(jid.as_str(), io).then(|| jid.to_string())),
-        }
+    /// The clients at a bare or full JID that have an entry of this kind in the index.
+    fn clients_at(&self, kind: Kind, jid: &Jid, io: &Io<'_>) -> Vec<String> {
+        self.engine.mqtt_index(io.rows).names(kind, jid.as_str(), "").collect()
     }
 
-    /// Ends the connections at an address, each in a batch of its own; their sessions stay. Returns whether there is
-    /// any session.
-    pub(crate) fn disconnect_clients(&mut self, jid: &Jid, why: &'static str, io: &mut Io<'_>) -> bool {
-        let names = self.clients_at(jid, io);
-        for name in &names {
-            self.disconnect_client(name, Ending::forced(Reason::ADMINISTRATIVE_ACTION, why), io);
+    /// Ends the connections at an address, each in a batch of its own; their sessions stay.
+    pub(crate) fn disconnect_clients(&mut self, jid: &Jid, why: &'static str, io: &mut Io<'_>) {
+        for name in self.clients_at(Kind::Connected, jid, io) {
+            self.disconnect_client(&name, Ending::forced(Reason::ADMINISTRATIVE_ACTION, why), io);
         }
-        !names.is_empty()
     }
 
     /// Ends the sessions at an address with their connections, subscriptions and queues. Returns whether there was any.
     pub(crate) fn end_clients(&mut self, jid: &Jid, why: &'static str, io: &mut Io<'_>) -> bool {
-        let is_any = self.disconnect_clients(jid, why, io);
-        for name in self.clients_at(jid, io) {
+        let names = self.clients_at(Kind::Session, jid, io);
+        let is_any = !names.is_empty();
+        self.disconnect_clients(jid, why, io);
+        for name in names {
             if let Some(mut row) = self.take_disconnected(&name, io) {
                 (row.expiry, row.will_grace) = (0, 0);
                 self.settle_session(&name, row, io);
@@ -542,7 +546,8 @@ impl MqttService<'_> {
         io: &mut Io<'_>,
     ) {
         let is_durable = |effect: &Effect| matches!(effect, Effect::Durable { .. });
-        if self.mqtt.sessions.count_of(account.as_str()) > 0 && transaction.effects.iter().any(is_durable) {
+        if self.engine.mqtt_index(io.rows).count_of(account.as_str()) > 0 && transaction.effects.iter().any(is_durable)
+        {
             // Durable effects are committed in the order of their numbers, so no other batch may come before this one.
             transaction.cause(Task::Expel(account.clone(), why));
         } else {
@@ -554,7 +559,7 @@ impl MqttService<'_> {
     /// Ends the sessions at an address whose account is removed, each in batches of its own. Their wills are not
     /// published.
     pub(crate) fn remove_clients(&mut self, jid: &Jid, io: &mut Io<'_>) {
-        for name in self.clients_at(jid, io) {
+        for name in self.clients_at(Kind::Session, jid, io) {
             while self.remove_slice(&name, io) {}
         }
         self.end_members(jid, Cause::Removed, io);

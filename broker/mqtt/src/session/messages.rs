@@ -30,6 +30,9 @@ pub(super) const TO_JID: &str = "$xmpp/to/";
 /// Messages for a client come below this, followed by their sender.
 const FROM_JID: &str = "$xmpp/from/";
 
+/// Accounts that are remembered to have no client.
+const WITHOUT_CLIENTS_MAX: usize = 65_536;
+
 /// A JID as levels of a topic, which cannot contain wildcards.
 fn escaped(jid: &Jid) -> String {
     jid.as_str().replace('%', "%25").replace('+', "%2B").replace('#', "%23")
@@ -215,9 +218,19 @@ impl MqttService<'_> {
     ) -> bool {
         let addresses = stanza.from.as_ref().zip(stanza.to.as_ref());
         let addresses = addresses.filter(|_| !stanza.kind.is_error());
-        let Some((from, to)) = addresses.filter(|(_, to)| self.mqtt.sessions.may_take_messages(to.bare_str())) else {
+        let Some((from, to)) =
+            addresses.filter(|(_, to)| self.mqtt.sessions.may_take_messages(self.engine, to.bare_str()))
+        else {
             return false;
         };
+        if self.engine.mqtt_index(io.rows).count_of(to.bare_str()) == 0 {
+            let known = &mut self.mqtt.sessions.without_clients;
+            if known.len() >= WITHOUT_CLIENTS_MAX {
+                known.clear();
+            }
+            known.insert(to.bare_str().into());
+            return false;
+        }
         let sender = escaped(from);
         let topic = [FROM_JID, &sender].concat();
         let (recipients, members) = (

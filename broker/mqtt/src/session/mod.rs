@@ -1,6 +1,7 @@
 //! Sessions: the side of MQTT in the shard of a client. A session is named by the client's full JID,
 //! `account/client identifier`. It is in the shard of its account, unless that is a `fleet`.
 //!
+//! `clients` has those that are in memory, `waking` reads the others from their rows, and `unfinished` finds those that a new leader needs.
 //! `lifecycle` connects and ends them, `takeover` asks both connections before one replaces the other, `wills`
 //! publishes wills. The `sequencer` keeps a connection's `requests` in order and publishes its messages, with QoS 2
 //! `exactly_once`; `subscribing` is for filters. `delivering` finds a message's subscribers in the `index`,
@@ -54,6 +55,8 @@ mod split;
 mod subscribing;
 mod takeover;
 pub(super) mod things;
+mod unfinished;
+mod waking;
 mod wills;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -70,6 +73,7 @@ use heronry_broker_pubsub::topic::credit::Credit;
 use heronry_xmpp::jid::BareJid;
 
 pub(super) use delivering::Whom;
+pub(crate) use in_turn::ToEnd;
 pub(crate) use messages::Sent;
 pub(crate) use queue::Queued;
 pub(crate) use retained::Page;
@@ -84,18 +88,26 @@ const TICK_MAX: usize = 256;
 #[derive(Debug, Default)]
 pub struct Sessions {
     clients: clients::Clients,
-    /// How many sessions an account has besides its first, if any.
-    further: BTreeMap<Box<str>, usize>,
+    /// The identities that accounts have got in this step. Their rows may not be written yet.
+    new_identities: Vec<(Box<str>, SessionIdentity)>,
+    /// Accounts that were found to have no session, so that a message to them reads no row. Full: it is emptied.
+    without_clients: hashbrown::HashSet<Box<str>>,
+    /// A stamp before all connections of this term, and after those of former ones.
+    first_stamp: Option<u64>,
+    unfinished: unfinished::Unfinished,
+    /// Where the last page of a list of sessions has ended.
+    listed_until: std::cell::RefCell<resources::ListedUntil>,
     /// Subscriptions that are not shared, by qualified filter and client.
     subscriptions: index::Cache,
     upkeep: index::Upkeep,
     routing: routing::Routing,
-    /// The deadline of each session without a connection.
-    deadlines: BTreeSet<(u64, Box<str>)>,
+
     /// For QoS 0 to edges.
     credits: BTreeMap<EdgeId, Credit>,
     /// The edges that held the connections of a former leader.
     inherited_edges: BTreeSet<EdgeId>,
+    /// Those of them that held clients with subscriptions to consumers.
+    edges_of_members: BTreeSet<EdgeId>,
     /// Until when connections of a former leader may resume.
     resume_by: Option<Duration>,
     /// When the shard last led without an edge that might still attach, in its microseconds.
@@ -150,6 +162,8 @@ pub(super) struct Client {
     /// Whether it may have a [`SequencedRow`](super::rows::SequencedRow).
     has_sequenced: bool,
     known: known::Known,
+    /// Whether it was looked up since the cache last considered it for sleep.
+    is_used: std::cell::Cell<bool>,
     /// Whether its edge has not answered a check in time.
     is_silent: bool,
     /// Its restored session was announced as new, and nothing shows yet that the CONNACK has arrived.
@@ -194,6 +208,18 @@ impl FrameRef {
 }
 
 impl Client {
+    /// Takes what the row of its session has.
+    fn follow(&mut self, row: &SessionRow, state: State) {
+        self.edge = EdgeId {
+            node: NodeId(row.edge_node),
+            start: row.edge_start,
+        };
+        (self.conn, self.connection, self.left_at) = (Conn(row.conn), row.connection, row.left_at);
+        self.window = u16::try_from(row.window).unwrap_or(u16::MAX);
+        (self.is_persistent, self.left_in) = (row.expiry > 0, row.left_in);
+        (self.state, self.is_silent) = (state, false);
+    }
+
     fn has_connection(&self) -> bool {
         self.state != State::Disconnected
     }
@@ -221,64 +247,15 @@ impl Client {
 }
 
 impl Sessions {
-    /// How many have a connection, and how many have none.
-    pub fn counts(&self) -> (usize, usize) {
-        (
-            self.clients.count_awake().saturating_sub(self.deadlines.len()),
-            self.deadlines.len(),
-        )
-    }
-
-    /// Takes a session from its row, in a new term or from a backup.
-    pub(super) fn load(&mut self, name: &str, row: &SessionRow, identity: SessionIdentity) {
-        let state = if row.left_at == 0 {
-            State::Inherited
-        } else {
-            State::Disconnected
-        };
-        let client = self.update(name, row, state);
-        (client.has_received, client.has_sequenced) = (true, true);
-        client.shares |= row.hands_on;
-        client.identity = identity;
-        let edge = client.has_connection().then_some(client.edge);
-        self.inherited_edges.extend(edge);
-    }
-
     /// Brings a session in line with its row; adds it if it is new.
     fn update(&mut self, name: &str, row: &SessionRow, state: State) -> &mut Client {
+        self.without_clients.remove(account_of(name));
         if state == State::Disconnected {
-            self.deadlines.insert((row.deadline(), name.into()));
+            self.clients.note_offline();
         }
-        if self.clients.awake_of(account_of(name)).next().is_some() {
-            match self.clients.if_awake(name) {
-                Some(former) => self.tally.count_session(name, former.has_connection(), -1),
-                None => *self.further.entry(account_of(name).into()).or_default() += 1,
-            }
-        }
-        self.tally.count_session(name, state != State::Disconnected, 1);
         let client = self.clients.add(name);
-        client.edge = EdgeId {
-            node: NodeId(row.edge_node),
-            start: row.edge_start,
-        };
-        (client.conn, client.connection, client.left_at) = (Conn(row.conn), row.connection, row.left_at);
-        client.window = u16::try_from(row.window).unwrap_or(u16::MAX);
-        (client.is_persistent, client.left_in) = (row.expiry > 0, row.left_in);
-        (client.state, client.is_silent) = (state, false);
+        client.follow(row, state);
         client
-    }
-
-    fn remove(&mut self, name: &str) -> Option<Box<Client>> {
-        let client = self.clients.remove(name)?;
-        self.tally.count_session(name, client.has_connection(), -1);
-        if let Some((account, further @ 2..)) = self.further.remove_entry(account_of(name)) {
-            self.further.insert(account, further - 1);
-        }
-        Some(client)
-    }
-
-    fn count_of(&self, account: &str) -> usize {
-        self.clients.awake_of(account).take(1).count() + self.further.get(account).copied().unwrap_or_default()
     }
 }
 

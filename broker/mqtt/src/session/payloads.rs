@@ -9,7 +9,7 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use crate::MqttService;
-use crate::rows::Position;
+use crate::rows::{Position, client_key};
 use heronry_broker_engine::engine::{Engine, Io, Transaction};
 use heronry_broker_engine::link::mqtt::{Message, SECOND};
 use heronry_broker_engine::rows::unreadable;
@@ -28,7 +28,7 @@ const WORTH: (usize, usize) = (256, 8 << 10);
 const INTERVAL: (u64, u64) = (SECOND, 24 * 3600 * SECOND);
 
 /// Payloads and holders that one tick looks at.
-const SWEPT: (usize, usize) = (512, 8192);
+const SWEPT: (usize, usize) = (512, 2048);
 
 /// The first byte of a key after the table: a payload by its id, a list of its holders by id and stamp, or its
 /// deadline.
@@ -115,11 +115,16 @@ pub(super) fn load_payload(engine: &Engine, row: &mut QueueRow, io: &Io<'_>) -> 
 }
 
 impl MqttService<'_> {
-    /// Whether the queue of a client may still have the row with this `seq`.
+    /// Whether the queue of a client may still have the row with this `seq`. One read tells that of a sleeping client.
     fn holds(&self, name: &str, seq: u64, io: &Io<'_>) -> bool {
-        self.client_is(name, io, |client| {
-            client.queue.as_ref().is_some_and(|queue| queue.first_seq() <= seq)
-        })
+        if let Some(client) = self.mqtt.sessions.clients.if_awake(name) {
+            return client.queue.as_ref().is_some_and(|queue| queue.first_seq() <= seq);
+        }
+        let prefix = client_key(self.engine, Table::MqttQueue, name, &[]);
+        let first = self.engine.scan_or_log(&prefix, &prefix, 1, io).pop();
+        first
+            .and_then(|(key, _)| Position::of_key(&key))
+            .is_some_and(|first| first.seq <= seq)
     }
 
     /// Writes the row at a position of a client's queue. A payload that is `for_many` is written once.
@@ -131,6 +136,7 @@ impl MqttService<'_> {
         for_many: bool,
         io: &Io<'_>,
     ) {
+        self.note_queue(&mut batch.transaction, name, io);
         let value = match &row.message {
             Some(message) if for_many => {
                 let (id, mut row) = (self.share_payload(batch, &message.payload, io), row.clone());

@@ -112,6 +112,11 @@ impl Queue {
         self.in_flight.is_empty() && self.cursor.seq >= self.last.seq && self.awaited.is_none()
     }
 
+    /// Whether all its deliveries are committed rows, and nothing is under way for it.
+    pub(super) fn is_in_rows(&self) -> bool {
+        self.committed >= self.last.seq && self.awaited.is_none() && !matches!(self.reading, Reading::Asked(_))
+    }
+
     /// No delivery with a lower `seq` is in it.
     pub(super) fn first_seq(&self) -> u64 {
         self.in_flight
@@ -156,6 +161,15 @@ impl Client {
                 queue.cursor = before(first.position);
             }
         }
+    }
+
+    /// Takes a row of its queue from the store or from a backup. The first and the last one are enough.
+    pub(super) fn take_queued(&mut self, position: Position) {
+        let cursor = self.queue.as_ref().map_or(position, |queue| queue.cursor);
+        let queue = self.queue.get_or_insert_default();
+        (queue.cursor, queue.last) = (cursor.min(before(position)), queue.last.max(position));
+        (queue.committed, queue.sent_before) = (queue.last.seq, queue.last.seq);
+        self.last_id = queue.last.id;
     }
 
     /// Takes the next position in its queue for a delivery of so many bytes. Returns the `seq` before it, too.
@@ -236,21 +250,6 @@ impl Sessions {
         {
             queue.awaited.take_if(|batch| engine.pipeline().is_committed(*batch));
             client.queue.take_if(|queue| queue.is_empty());
-        }
-    }
-
-    /// Takes a row of a queue, in a new term or from a backup. The first and the last one are enough.
-    pub(crate) fn load_queued(&mut self, name: &str, position: Position) {
-        let Some(client) = self.clients.if_awake_mut(name) else {
-            return;
-        };
-        let cursor = client.queue.as_ref().map_or(position, |queue| queue.cursor);
-        let queue = client.queue.get_or_insert_default();
-        (queue.cursor, queue.last) = (cursor.min(before(position)), queue.last.max(position));
-        (queue.committed, queue.sent_before) = (queue.last.seq, queue.last.seq);
-        client.last_id = queue.last.id;
-        if client.shares {
-            self.watch(name);
         }
     }
 }

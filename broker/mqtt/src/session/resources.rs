@@ -1,22 +1,27 @@
 //! Clients as resources of their accounts: a connected one is available, and operators see its session.
 
-use std::ops::Bound;
 use std::sync::Arc;
 
 use super::{Client, Sessions};
 use crate::MqttService;
 use heronry_broker_engine::engine::hooks::ClientIndex;
-use heronry_broker_engine::engine::{Config, Io, SessionInfo, Transaction};
+use heronry_broker_engine::engine::mqtt_index::Kind;
+use heronry_broker_engine::engine::{Config, Engine, Io, SessionInfo, Transaction};
 use heronry_broker_engine::identity::SessionIdentity;
 use heronry_broker_engine::link::mqtt::SECOND;
 use heronry_broker_engine::link::mqtt::peer::{account_of, session_id};
-use heronry_broker_engine::link::{Conn, EdgeId, ShardId};
-use heronry_xmpp::jid::{BareJid, FullJid, Jid};
+use heronry_broker_engine::link::{EdgeId, ShardId};
+use heronry_xmpp::jid::{FullJid, Jid};
 use heronry_xmpp::stanza::{PresenceType, Stanza};
 
 /// Clients of one account in the answer to a request for its presence. The others of a larger fleet are seen when they
 /// connect.
 const SHOWN_MAX: usize = 256;
+
+/// An address, how many of its clients the last page of a list has passed, and the name of the last one. The next page then need not
+/// count them again.
+#[derive(Debug, Default)]
+pub(super) struct ListedUntil(String, usize, String);
 
 impl ClientIndex for Sessions {
     fn edges(&self) -> impl Iterator<Item = EdgeId> {
@@ -24,78 +29,55 @@ impl ClientIndex for Sessions {
     }
 
     fn edges_of_members(&self) -> impl Iterator<Item = EdgeId> {
+        self.edges_of_members.iter().copied()
+    }
+
+    fn presences(&self, engine: &Engine, address: &str, type_: PresenceType, io: &Io<'_>) -> Vec<Arc<Stanza>> {
+        let index = engine.mqtt_index(io.rows);
         let members = self
-            .consuming
-            .subscribers()
-            .filter_map(|name| self.clients.if_awake(name));
-        members
-            .filter(|client| client.has_connection())
-            .map(|client| client.edge)
-    }
-
-    fn connections_at<'s>(&'s self, jid: &'s Jid) -> impl Iterator<Item = ((EdgeId, Conn), &'s str)> {
-        let one = self.clients.if_awake(jid.as_str()).map(|client| (jid.as_str(), client));
-        let all = self.clients.awake_of(jid.bare_str()).take_while(|_| jid.is_bare());
-        let connected = one.into_iter().chain(all).filter(|(_, client)| client.has_connection());
-        connected.map(|(name, client)| ((client.edge, client.conn), name))
-    }
-
-    fn presences(&self, address: &str, type_: PresenceType) -> Vec<Arc<Stanza>> {
-        let one = self.clients.if_awake(address).map(|client| (address, client));
-        let all = self
-            .clients
-            .awake_of(address)
-            .take_while(|_| account_of(address) == address);
-        let connected = one.into_iter().chain(all).filter(|(_, client)| client.has_connection());
-        let members = self.fleets.directory.at(address);
-        let members = members.filter_map(|(name, is_connected)| is_connected.then_some(name));
-        let names = connected.map(|(name, _)| name).chain(members);
-        let senders = names.filter_map(|name| Jid::parse(name).ok()).take(SHOWN_MAX);
+            .fleets
+            .contains(account_of(address))
+            .then(|| index.names(Kind::ConnectedMember, address, ""));
+        let names = index
+            .connections(address, "")
+            .map(|(name, _)| name)
+            .chain(members.into_iter().flatten());
+        let senders = names.filter_map(|name| Jid::parse(&name).ok()).take(SHOWN_MAX);
         senders
             .map(|from| Arc::new(Stanza::presence(type_, []).with_from(from)))
             .collect()
     }
 
-    fn connected_accounts(&self) -> impl Iterator<Item = &str> {
-        let connected = self
-            .clients
-            .awake_from(Bound::Unbounded)
-            .filter(|(_, client)| client.has_connection());
-        let accounts = connected.map(|(name, _)| account_of(name));
-        accounts.chain(self.fleets.directory.connected_accounts())
+    fn identity_of(&self, engine: &Engine, client: &str, io: &Io<'_>) -> Option<SessionIdentity> {
+        Some(self.read(engine, client, io)?.identity.clone())
     }
 
-    fn clients_after<'s>(&'s self, jid: &'s str) -> impl Iterator<Item = (&'s str, Option<&'s SessionIdentity>)> {
-        let clients = self.clients.awake_from(Bound::Excluded(jid));
-        clients.map(|(name, client)| (name, client.has_connection().then_some(&client.identity)))
+    fn listed(&self, engine: &Engine, address: &str, (skipped, max): (usize, usize), io: &Io<'_>) -> Vec<SessionInfo> {
+        let (from, to_skip) = match &*self.listed_until.borrow() {
+            ListedUntil(of, passed @ 1.., last) if of == address && *passed == skipped => (format!("{last}\u{1}"), 0),
+            _ => (String::new(), skipped),
+        };
+        let names = Vec::from_iter(
+            engine
+                .mqtt_index(io.rows)
+                .names(Kind::Session, address, &from)
+                .skip(to_skip)
+                .take(max),
+        );
+        if let Some(last) = names.last().filter(|_| names.len() == max && max > 1) {
+            self.listed_until
+                .replace(ListedUntil(address.to_owned(), skipped + max, last.clone()));
+        }
+        let listed = |name: &String| match self.clients.if_awake(name) {
+            Some(client) => info(name, client),
+            // A list wakes nobody.
+            None => info(name, &self.read_rows(engine, io.rows, name)?.client),
+        };
+        names.iter().filter_map(listed).collect()
     }
 
-    fn logins_of<'s>(&'s self, account: &'s str) -> impl Iterator<Item = (&'s str, &'s SessionIdentity)> {
-        self.clients
-            .awake_of(account)
-            .map(|(name, client)| (name, &client.identity))
-    }
-
-    fn listed(&self, skipped: usize) -> impl Iterator<Item = SessionInfo> {
-        self.clients
-            .awake_from(Bound::Unbounded)
-            .skip(skipped)
-            .filter_map(|(name, client)| info(name, client))
-    }
-
-    fn listed_of(&self, account: &BareJid, skipped: usize) -> impl Iterator<Item = SessionInfo> {
-        self.clients
-            .awake_of(account.as_str())
-            .skip(skipped)
-            .filter_map(|(name, client)| info(name, client))
-    }
-
-    fn listed_at(&self, client: &str) -> Option<SessionInfo> {
-        info(client, self.clients.if_awake(client)?)
-    }
-
-    fn may_take_messages(&self, account: &str) -> bool {
-        (!self.subscriptions.is_empty() && self.count_of(account) > 0) || self.fleets.directory.may_listen(account)
+    fn may_take_messages(&self, engine: &Engine, account: &str) -> bool {
+        (engine.has_mqtt_subscriptions() && !self.without_clients.contains(account)) || self.fleets.contains(account)
     }
 
     fn is_fleet(&self, account: &str) -> bool {

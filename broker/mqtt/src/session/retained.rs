@@ -11,10 +11,10 @@ use super::delivering::Recipient;
 use super::lines::Work;
 use super::sequencer::Call;
 use super::subscribing::{BATCH_WRITES, Scope};
-use super::{FrameRef, Sessions, transaction_of};
+use super::{Client, FrameRef, Sessions, transaction_of};
 use crate::rows::{SubscriptionRow, subscription_key};
 use crate::{MqttService, Task};
-use heronry_broker_engine::engine::{Io, Transaction};
+use heronry_broker_engine::engine::{Config, Io, Transaction};
 use heronry_broker_engine::link::ShardId;
 use heronry_broker_engine::link::mqtt::peer::Sequencer;
 use heronry_broker_engine::link::mqtt::peer::{
@@ -144,6 +144,19 @@ impl Retrieval {
     }
 }
 
+impl Client {
+    /// Adds the pages of a filter to its retrieval.
+    pub(super) fn request_retained(&mut self, config: &Config, name: &str, filter: &str, options: Options) {
+        if let Ok(scope) = Scope::of(config, name, filter) {
+            let retrieval = self.retrieval.get_or_insert_default();
+            retrieval.cancel(&scope.filter);
+            let pages = scope.shards().map(|shard| (shard, scope.read_by(name)));
+            retrieval.pages.extend(pages);
+            retrieval.filters.insert(scope.filter, options);
+        }
+    }
+}
+
 impl MqttService<'_> {
     /// The filter whose leases cover a client's qualified one, if that has a wildcard: its pattern, or itself.
     pub(super) fn leased_filter(&self, name: &str, filter: &str) -> Option<String> {
@@ -180,14 +193,8 @@ impl MqttService<'_> {
     }
 
     pub(super) fn request_retained(&mut self, name: &str, filter: &str, options: Options) {
-        if let Some(client) = self.mqtt.sessions.clients.if_awake_mut(name)
-            && let Ok(scope) = Scope::of(self.engine.config(), name, filter)
-        {
-            let retrieval = client.retrieval.get_or_insert_default();
-            retrieval.cancel(&scope.filter);
-            let pages = scope.shards().map(|shard| (shard, scope.read_by(name)));
-            retrieval.pages.extend(pages);
-            retrieval.filters.insert(scope.filter, options);
+        if let Some(client) = self.mqtt.sessions.clients.if_awake_mut(name) {
+            client.request_retained(self.engine.config(), name, filter, options);
         }
     }
 

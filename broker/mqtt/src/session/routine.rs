@@ -6,6 +6,7 @@ use crate::Mqtt;
 use heronry_broker_engine::engine::Engine;
 use heronry_broker_engine::link::mqtt::Request;
 use heronry_broker_engine::link::mqtt::peer::{PeerBody, PeerMessage};
+use heronry_broker_engine::topic_index::split_at_byte;
 use heronry_broker_pubsub::Pubsub;
 use heronry_broker_pubsub::topic::recording;
 
@@ -22,8 +23,9 @@ pub fn is_routine_request(engine: &Engine, mqtt: &Mqtt, pubsub: &Pubsub, request
         is_birth(engine.config(), &message.topic)
             || asks_twin(engine, &request.client, &message.topic)
             || recording::matches(engine, &topic)
+            || mqtt.sessions.clients.if_awake(&request.client).is_none()
             || mqtt.sessions.may_answer(&request.client)
-            || (lacks_subscribers(mqtt, &topic) && pubsub.topics.may_reach_here(engine, &topic))
+            || (lacks_subscribers(engine, mqtt, &topic) && pubsub.topics.may_reach_here(engine, &topic))
             || (engine.may_have_profiles() && request_meets_profile(mqtt, &request.client, &topic))
     };
     mqtt.sequencer.needs_no_row(&request.client)
@@ -54,19 +56,30 @@ pub fn is_routine_message(engine: &Engine, mqtt: &Mqtt, pubsub: &Pubsub, message
     }
 }
 
-/// Whether a delivery for a qualified topic may have to read rows.
-fn lacks_subscribers(mqtt: &Mqtt, topic: &str) -> bool {
-    mqtt.sessions.subscriptions.cached(topic).is_none()
+/// Whether a delivery for a qualified topic may have to read rows: those of the index, or those of a subscriber that sleeps.
+fn lacks_subscribers(engine: &Engine, mqtt: &Mqtt, topic: &str) -> bool {
+    let (sessions, (connected, absent)) = (&mqtt.sessions, engine.mqtt_sessions());
+    let Some(index) = sessions.subscriptions.cached(topic) else {
+        return true;
+    };
+    let sleeps =
+        |(key, _): &(&str, _)| split_at_byte(key, 0).is_none_or(|(_, name)| sessions.clients.if_awake(name).is_none());
+    // More subscribers than a slice get the message in later steps.
+    let few = || index.matching_at_most(topic, engine.config().limits.pubsub.follower_rows.max(1));
+    sessions.count_awake() < connected + absent && few().is_some_and(|all| all.iter().any(sleeps))
 }
 
 /// The same for the topics that this step could deliver for.
 fn message_lacks_subscribers(engine: &Engine, mqtt: &Mqtt, pubsub: &Pubsub, message: &PeerMessage) -> bool {
-    let lacks = |topic: &str| lacks_subscribers(mqtt, topic);
+    let lacks = |topic: &str| lacks_subscribers(engine, mqtt, topic);
     match &message.body {
         Some(PeerBody::Publish(publish)) => {
             !publish.is_sequenced && lacks(&publish.topic) && pubsub.topics.may_reach_here(engine, &publish.topic)
         }
-        Some(PeerBody::Deliver(deliver)) => lacks(&deliver.publication.topic),
+        Some(PeerBody::Deliver(deliver)) => {
+            let mut members = deliver.members.iter();
+            lacks(&deliver.publication.topic) || members.any(|it| mqtt.sessions.clients.if_awake(&it.client).is_none())
+        }
         Some(PeerBody::Reply(reply)) => mqtt.sequencer.delivered_in(engine.id(), message.call, reply).any(lacks),
         _ => false,
     }

@@ -121,6 +121,7 @@ impl MqttService<'_> {
                 true => rowless_for(&kind),
                 false => Arc::clone(alike.entry(kind).or_insert_with_key(rowless_for)),
             };
+            drop(client);
             self.queue_rowless(&permit, rowless, io);
             true
         });

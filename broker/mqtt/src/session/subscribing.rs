@@ -17,7 +17,6 @@ use heronry_broker_engine::link::ShardId;
 use heronry_broker_engine::link::address::ID_BYTES_MAX;
 use heronry_broker_engine::link::mqtt::peer::{PeerBody, Read, account_of};
 use heronry_broker_engine::link::mqtt::{Filter, Options};
-use heronry_broker_engine::quotas::Figure;
 use heronry_broker_engine::topic_index::{is_private, is_system, is_wild, unqualified};
 use heronry_mqtt::{Reason, topic};
 use heronry_rows::{Key, Value};
@@ -375,8 +374,7 @@ impl MqttService<'_> {
             return;
         };
         client.subscriptions = client.subscriptions + u32::from(row.is_some()) - u32::from(former.is_some());
-        let change = i64::from(row.is_some()) - i64::from(former.is_some());
-        self.mqtt.sessions.tally.count(name, Figure::Subscriptions, change);
+
         let (connected, is_changed) = (client.has_connection(), former != row);
         if is_changed {
             match row {
@@ -414,21 +412,6 @@ impl MqttService<'_> {
                 .await_commands(self.engine, transaction, (name, filter), io);
         }
         self.mqtt.sessions.consuming.note(name, filter, options);
-    }
-
-    /// Takes a subscription from its row, in a new term.
-    pub(crate) fn load_subscription(&mut self, name: &str, filter: &str, row: SubscriptionRow) {
-        self.load_into_index(name, filter, row.options);
-        let Some(client) = self.mqtt.sessions.clients.if_awake_mut(name) else {
-            return;
-        };
-        client.subscriptions += 1;
-        client.shares |= topic::shared(filter).is_some();
-        self.mqtt.sessions.tally.count(name, Figure::Subscriptions, 1);
-        self.mqtt.sessions.consuming.note(name, filter, Some(row.options));
-        if row.awaits_retained {
-            self.request_retained(name, filter, row.options);
-        }
     }
 
     /// Records in the routes of a client's shared subscriptions whether it is connected.

@@ -7,11 +7,12 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
 use super::index::Wanted;
-use super::{Client, qualified};
+use super::qualified;
 use crate::{Mqtt, MqttService};
 use heronry_broker_engine::commands::{ANSWER_BYTES_MAX, ANSWERS};
-use heronry_broker_engine::engine::rights::{Denial, Facts};
-use heronry_broker_engine::engine::{Config, Engine, Io, Transaction};
+use heronry_broker_engine::engine::mqtt_index::Kind;
+use heronry_broker_engine::engine::rights::Denial;
+use heronry_broker_engine::engine::{Engine, Io, Transaction};
 use heronry_broker_engine::levels;
 use heronry_broker_engine::link::mqtt::Message;
 use heronry_broker_engine::link::mqtt::peer::{Deliver, EffectBody, account_of, session_id};
@@ -29,36 +30,42 @@ use heronry_xmpp::xep::iot::{self, NS_HERONRY};
 use heronry_xmpp::xml::Element;
 
 impl Listeners for Mqtt {
-    fn listens(&self, config: &Config, rows: &dyn Rows, account: &BareJid, topic: &str) -> bool {
+    fn listens(&self, engine: &Engine, rows: &dyn Rows, account: &BareJid, topic: &str) -> bool {
         let (sessions, clients) = (&self.sessions, [account.as_str(), "/"].concat());
-        let is_here = qualified(config, account.as_str(), topic).is_some_and(|topic| {
+        let is_here = qualified(engine.config(), account.as_str(), topic).is_some_and(|topic| {
             let index = sessions.subscriptions.view(Wanted::of_clients(&topic, &clients), rows);
             let subscribers = index.matching_by_owner(&topic, &clients);
             let mut own = subscribers.take_while(|(client, ..)| client.starts_with(&clients));
-            own.any(|(client, ..)| sessions.clients.is_awake_and(client, Client::has_connection))
+            own.any(|(client, ..)| {
+                sessions
+                    .read_in(engine, rows, client)
+                    .is_some_and(|it| it.has_connection())
+            })
         });
-        is_here || sessions.fleets.directory.listens(account.as_str(), topic)
+        let index = engine.mqtt_index(rows);
+        let is_connected = |(name, _): (String, _)| index.names(Kind::ConnectedMember, &name, "").next().is_some();
+        is_here
+            || (sessions.fleets.contains(account.as_str())
+                && index.listeners(account.as_str(), topic).any(is_connected))
     }
 
-    fn is_connected(&self, account: &BareJid) -> bool {
-        let mut clients = self.sessions.clients.awake_of(account.as_str());
-        clients.any(|(_, client)| client.has_connection())
+    fn is_connected(&self, engine: &Engine, rows: &dyn Rows, account: &BareJid) -> bool {
+        engine
+            .mqtt_index(rows)
+            .connections(account.as_str(), "")
+            .next()
+            .is_some()
     }
 
     fn profile_changes(&self, account: &BareJid) {
+        self.sessions.clients.forget_read();
         for (_, client) in self.sessions.clients.awake_of(account.as_str()) {
             client.known.set_profile(None);
         }
     }
 
-    fn receivers(
-        &self,
-        facts: &Facts<'_>,
-        rows: &dyn Rows,
-        account: &BareJid,
-        topic: &str,
-    ) -> Result<Receivers, Denial> {
-        self.sessions.receivers((facts, rows), account.as_str(), topic)
+    fn receivers(&self, engine: &Engine, rows: &dyn Rows, account: &BareJid, topic: &str) -> Result<Receivers, Denial> {
+        self.sessions.receivers(engine, rows, account.as_str(), topic)
     }
 
     fn commands_change(&self, account: Option<&BareJid>) {

@@ -2,7 +2,7 @@
 //! ended the connection and the client is back within the grace period.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::hash::{DefaultHasher, Hash, Hasher};
+
 use std::sync::Arc;
 
 use prost::Message as _;
@@ -17,10 +17,10 @@ use heronry_broker_engine::engine::endings::{Ending, Subject};
 use heronry_broker_engine::engine::{Effect, Io, ServiceTask, Transaction};
 use heronry_broker_engine::levels;
 use heronry_broker_engine::link::ShardId;
-use heronry_broker_engine::link::mqtt::peer::{EffectBody, Publish, Reply, Returned, account_of};
+use heronry_broker_engine::link::mqtt::peer::{EffectBody, Publish, Reply, Returned};
 use heronry_broker_engine::link::mqtt::{Message, SECOND};
 use heronry_broker_engine::rows::for_each_row;
-use heronry_broker_engine::tables::mqtt::SessionRow;
+use heronry_broker_engine::tables::mqtt::{SessionRow, will_digest as digest};
 use heronry_broker_engine::tables::{OwnSlot, Table, shard_key};
 use heronry_broker_pubsub::topic::recording;
 use heronry_rows::{Key, RowsError};
@@ -30,6 +30,9 @@ const NOTICE_DELAY: u64 = 30 * SECOND;
 
 /// Waits for one will that are remembered. A connection begins a second one if it repeats its CONNECT.
 const WAITS_MAX: usize = 4;
+
+/// Wills of one digest that one step has recalled.
+const RECALLED: usize = 64;
 
 /// A leader's state of wills besides their rows. All of it is empty a while after the last connect and the last will.
 #[derive(Debug, Default)]
@@ -47,12 +50,12 @@ pub(super) struct Wills {
     /// `forward_timeout`.
     inherited: Vec<(ShardId, u64)>,
     /// When a connection last began with the will of this digest, in two generations. A client that returns under
-    /// another identifier is recognized by it.
+    /// another identifier is recognized by it. The index has the connections that last.
     arrivals: [BTreeMap<u64, u64>; 2],
     /// When the first generation began.
     generation_began: u64,
-    /// The clients whose wills have a grace period, by the digests of those wills.
-    in_grace: BTreeMap<u64, BTreeSet<Arc<str>>>,
+    /// The digests whose wills are being recalled in slices.
+    recalling: BTreeSet<u64>,
 }
 
 impl Wills {
@@ -60,13 +63,6 @@ impl Wills {
     pub(super) fn arrive(&mut self, digest: u64, at: u64) {
         let arrival = self.arrivals[0].entry(digest).or_default();
         *arrival = at.max(*arrival);
-    }
-
-    pub(super) fn last_arrival(&self, digest: u64) -> Option<u64> {
-        self.arrivals
-            .iter()
-            .filter_map(|arrivals| arrivals.get(&digest).copied())
-            .max()
     }
 
     /// Whether this is a client's latest will.
@@ -79,16 +75,13 @@ fn will_key(slot: OwnSlot, client: &str) -> Key {
     shard_key(Table::MqttWill, slot, client.as_bytes())
 }
 
-pub(super) fn digest(client: &str, will: &Message) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    (account_of(client), &will.topic, &will.payload).hash(&mut hasher);
-    hasher.finish()
-}
-
-/// The digest of a will that has a grace period.
-fn digest_in_grace(client: &str, row: &SessionRow) -> Option<u64> {
-    let will = row.will.as_ref().filter(|_| row.will_grace > 0)?;
-    Some(digest(client, will))
+/// A task about a client, to be queued among the endings.
+pub(super) fn ending_of(name: &str, task: impl FnOnce(Arc<str>) -> Task) -> (Subject, Ending) {
+    let name = Arc::<str>::from(name);
+    (
+        Subject::Client(Arc::clone(&name)),
+        Ending::Service(ServiceTask::of::<MqttService>(task(name))),
+    )
 }
 
 fn micros(time: std::time::Duration) -> u64 {
@@ -107,13 +100,9 @@ impl MqttService<'_> {
         let inherited = shards.map(|to| (to, self.engine.last_durable(to, io))).collect();
         let wills = &mut self.mqtt.sessions.wills;
         (wills.term_began, wills.generation_began, wills.inherited) = (io.now.0, io.now.0, inherited);
-        let digests = wills.in_grace.keys().copied();
-        for digest in Vec::from_iter(digests.filter(|digest| wills.last_arrival(*digest).is_some())) {
-            self.recall_wills(digest);
-        }
     }
 
-    /// Notes the will of a connection that begins or that a new leader finds, and returns its digest.
+    /// Notes the will of a connection that begins, and returns its digest.
     pub(crate) fn note_arrival(&mut self, name: &str, row: &SessionRow) -> Option<u64> {
         let will = row
             .will
@@ -124,54 +113,77 @@ impl MqttService<'_> {
         Some(digest)
     }
 
-    /// Notes a will that waits, if it has a grace period.
-    pub(super) fn note_waiting(&mut self, name: &str, row: &SessionRow) {
-        if let Some(digest) = digest_in_grace(name, row) {
-            let in_grace = &mut self.mqtt.sessions.wills.in_grace;
-            in_grace.entry(digest).or_default().insert(name.into());
-        }
+    /// When a connection last began with the will of this digest, as far as that is known.
+    pub(super) fn last_arrival(&self, digest: u64, io: &Io<'_>) -> Option<u64> {
+        let recent = self
+            .mqtt
+            .sessions
+            .wills
+            .arrivals
+            .iter()
+            .filter_map(|it| it.get(&digest).copied());
+        recent.chain(self.engine.mqtt_index(io.rows).last_arrival(digest)).max()
     }
 
     /// Lets a will wait that is not due, unless its client is back.
-    pub(super) fn postpone_will(&mut self, name: &str, row: &mut SessionRow) {
-        if row.will.as_ref().is_some_and(|will| self.has_returned(name, row, will)) {
+    pub(super) fn postpone_will(&self, name: &str, row: &mut SessionRow, io: &Io<'_>) {
+        if row
+            .will
+            .as_ref()
+            .is_some_and(|will| self.has_returned(name, row, will, io))
+        {
             row.will = None;
         }
-        self.note_waiting(name, row);
     }
 
     /// A client has arrived with the will of this digest: the same wills in their grace periods are taken out of their
     /// rows, in slices. The next leader would not know of a client that has left again.
-    pub(super) fn recall_wills(&mut self, digest: u64) {
-        let names = self.mqtt.sessions.wills.in_grace.remove(&digest);
-        self.engine.queue_endings(names.into_iter().flatten().map(|name| {
-            let subject = Subject::Client(Arc::clone(&name));
-            let task = ServiceTask::of::<MqttService>(Task::Settle(name));
-            (subject, Ending::Service(task))
-        }));
+    pub(super) fn recall_wills(&mut self, digest: u64, io: &Io<'_>) {
+        if !self.mqtt.sessions.wills.recalling.contains(&digest) {
+            self.recall_slice(digest, "", io);
+        }
     }
 
-    /// Takes a will out of those that wait. A grace period that began before this term counts from the term's beginning:
-    /// without a leader no client could return.
-    pub(super) fn take_up_grace(&mut self, name: &str, row: &mut SessionRow) {
-        let wills = &mut self.mqtt.sessions.wills;
-        if let Some(digest) = digest_in_grace(name, row)
-            && let Some(names) = wills.in_grace.get_mut(&digest)
-            && names.remove(name)
-            && names.is_empty()
-        {
-            wills.in_grace.remove(&digest);
+    /// Goes on with that from a name on.
+    pub(crate) fn recall_slice(&mut self, digest: u64, from: &str, io: &Io<'_>) {
+        let graces = self
+            .engine
+            .mqtt_index(io.rows)
+            .graces(digest, from)
+            .take_while(|(of, _)| *of == digest);
+        let mut names = Vec::from_iter(graces.take(RECALLED + 1).map(|(_, name)| name));
+        let next = (names.len() > RECALLED).then(|| names.pop()).flatten();
+        self.engine
+            .queue_endings(names.iter().map(|name| ending_of(name, Task::Settle)));
+        self.mqtt.sessions.wills.recalling.remove(&digest);
+        if let Some(next) = next {
+            self.mqtt.sessions.wills.recalling.insert(digest);
+            let task = ServiceTask::of::<MqttService>(Task::Recall(digest, next));
+            self.engine.queue_endings([(Subject::Term, Ending::Service(task))]);
         }
-        let before = wills.term_began.saturating_sub(row.left_at) / SECOND;
+    }
+
+    /// A new leader finds a will with a grace period. Its client may be back, which only the shard of a fleet's account knows.
+    pub(super) fn inherit_grace(&mut self, digest: u64, name: &str, io: &Io<'_>) {
+        if self.last_arrival(digest, io).is_some() {
+            self.engine.queue_endings([ending_of(name, Task::Settle)]);
+        } else if self.home_of(name).is_some() {
+            self.engine.queue_endings([ending_of(name, Task::Report)]);
+        }
+    }
+
+    /// A grace period that began before this term counts from the term's beginning: without a leader no client could return.
+    pub(super) fn take_up_grace(&self, row: &mut SessionRow) {
+        let before = self.mqtt.sessions.wills.term_began.saturating_sub(row.left_at) / SECOND;
         if row.will_grace > 0 && before > 0 {
             row.will_grace = u32::try_from(before).map_or(u32::MAX, |before| before.saturating_add(self.will_grace()));
         }
     }
 
     /// Whether the account has connected with the same will since the broker ended this connection.
-    fn has_returned(&self, name: &str, row: &SessionRow, will: &Message) -> bool {
+    fn has_returned(&self, name: &str, row: &SessionRow, will: &Message, io: &Io<'_>) -> bool {
         let since = row.connection.max(row.left_at.saturating_sub(NOTICE_DELAY));
-        row.will_grace > 0 && self.mqtt.sessions.wills.last_arrival(digest(name, will)) > Some(since)
+        row.will_grace > 0 && self.last_arrival(digest(name, will), io) > Some(since)
     }
 
     /// Takes the will out of a row, and publishes it with the rights that its account has now.
@@ -182,7 +194,7 @@ impl MqttService<'_> {
         row: &mut SessionRow,
         io: &mut Io<'_>,
     ) {
-        let Some(message) = row.will.take().filter(|will| !self.has_returned(name, row, will)) else {
+        let Some(message) = row.will.take().filter(|will| !self.has_returned(name, row, will, io)) else {
             return;
         };
         self.engine.trace_client("will published", name, Some(&message), io.now);

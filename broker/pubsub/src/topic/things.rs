@@ -9,7 +9,7 @@ use super::screening::thing_named_by;
 use crate::PubsubService;
 use heronry_broker_engine::commands::ANSWERS;
 use heronry_broker_engine::devices::Incident;
-use heronry_broker_engine::engine::rights::{Denial, Facts};
+use heronry_broker_engine::engine::rights::Denial;
 use heronry_broker_engine::engine::{Config, Engine, Io, RefusalReason, Transaction};
 use heronry_broker_engine::levels;
 use heronry_broker_engine::link::mqtt::peer::{Audience, Deliver, EffectBody, Member, Publication};
@@ -50,10 +50,10 @@ pub const TOLD: &str = "told";
 pub trait Listeners {
     /// Whether a connected client of the account has subscribed to `$things/events`, to a delta of the account's shadows, or to
     /// a command of its profile.
-    fn listens(&self, config: &Config, rows: &dyn Rows, account: &BareJid, topic: &str) -> bool;
+    fn listens(&self, engine: &Engine, rows: &dyn Rows, account: &BareJid, topic: &str) -> bool;
 
     /// Whether a client in the account's own shard is connected.
-    fn is_connected(&self, account: &BareJid) -> bool;
+    fn is_connected(&self, engine: &Engine, rows: &dyn Rows, account: &BareJid) -> bool;
 
     /// Has the clients of an account read again whether it has a profile.
     fn profile_changes(&self, account: &BareJid);
@@ -62,13 +62,7 @@ pub trait Listeners {
     ///
     /// # Errors
     /// Some have subscribed, and none may.
-    fn receivers(
-        &self,
-        facts: &Facts<'_>,
-        rows: &dyn Rows,
-        account: &BareJid,
-        topic: &str,
-    ) -> Result<Receivers, Denial>;
+    fn receivers(&self, engine: &Engine, rows: &dyn Rows, account: &BareJid, topic: &str) -> Result<Receivers, Denial>;
 
     /// The shard has commands, and those of this account have changed.
     fn commands_change(&self, account: Option<&BareJid>);

@@ -146,7 +146,7 @@ impl World {
             .filter(|device| device.is_component())
             .map(|device| &device.account)
             .collect();
-        let shard_config = Config {
+        let mut shard_config = Config {
             alone,
             features: features.as_slice(),
             admins: vec![super::conversation::ADMIN.into()],
@@ -167,6 +167,8 @@ impl World {
             },
             ..Config::alone("example.org", shards)
         };
+        // So every test checks that a sleeping client is woken.
+        shard_config.limits.mqtt.awake_sessions_max = 0;
         let mut world = Self {
             topology,
             seed: Seed::new(seed),

@@ -41,6 +41,8 @@ struct Crowd {
     disk: Disk,
     seed: Seed,
     elapsed: Duration,
+    /// The time of the last batch that is applied. The wall clock is never behind it.
+    clock: u64,
     /// Batches, reads and scans that are not done.
     pending: VecDeque<Output>,
     actors: Actors,
@@ -71,13 +73,15 @@ impl Crowd {
         })
     }
 
-    fn of(config: Config) -> Self {
+    fn of(mut config: Config) -> Self {
+        config.limits.mqtt.awake_sessions_max = 0;
         let mut crowd = Self {
             shard: Shard::new(ShardId(0), Arc::new(config)),
             fleet: "fleet".into(),
             disk: Disk::default(),
             seed: Seed::new(1),
             elapsed: Duration::ZERO,
+            clock: 0,
             pending: VecDeque::new(),
             actors: Actors::default(),
             sessions: BTreeMap::new(),
@@ -96,7 +100,7 @@ impl Crowd {
         let mut out = Vec::new();
         let mut io = Io {
             rows: &self.disk,
-            now: Timestamp(1_700_000_000_000_000 + self.elapsed.as_micros() as u64),
+            now: Timestamp(self.clock.max(1_700_000_000_000_000 + self.elapsed.as_micros() as u64)),
             elapsed: self.elapsed,
             random: &mut self.seed,
             out: &mut out,
@@ -152,7 +156,7 @@ impl Crowd {
             match output {
                 Output::Propose { no, batch } => {
                     self.disk.apply(&batch);
-                    last = Some(no);
+                    (last, self.clock) = (Some(no), self.clock.max(batch.at.0));
                 }
                 Output::Actor(order) => {
                     self.actors.push(*order);

@@ -420,6 +420,7 @@ fn a_removed_domain_leaves_nothing_to_its_successor_and_takes_nothing_of_others(
     world.change_domain(DomainChange::to(ACME, DomainState::NotAdded));
     world.sleep(5);
     assert_eq!((rows(&world), world.rows_in(Table::MqttFilter)), ([1, 1, 1, 0], 1));
+    assert!(!world.session_index().iter().any(|entry| entry.contains(ACME)));
     // The items of deleted nodes go a few with each tick.
     assert!(world.until(200, |world| world.rows_in(Table::PubsubItem) == 1));
     let again = world.change_domain(DomainChange::to(ACME, DomainState::Added));

@@ -54,7 +54,8 @@ impl World {
     fn roles_of_bob(&self) -> Vec<String> {
         let roles = |identity: SessionIdentity| identity.as_deref().map(|it| it.roles.concat()).unwrap_or_default();
         self.each_shard()
-            .flat_map(|shard| probe::identities_of(shard, BOB))
+            .zip(self.disks())
+            .flat_map(|(shard, disk)| probe::identities_of(shard, disk, BOB))
             .map(roles)
             .collect()
     }
@@ -216,7 +217,8 @@ fn an_account_keeps_its_spelling_and_admits_no_other() {
     assert_eq!(world.reason(client), Reason::SUCCESS);
     let sessions: Vec<_> = world
         .each_shard()
-        .flat_map(|shard| probe::identities_of(shard, account.jid.as_str()))
+        .zip(world.disks())
+        .flat_map(|(shard, disk)| probe::identities_of(shard, disk, account.jid.as_str()))
         .collect();
     let name = account.name;
     assert_eq!(

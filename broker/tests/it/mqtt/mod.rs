@@ -35,6 +35,7 @@ pub(crate) mod rules;
 pub(crate) mod rules_in_xmpp;
 mod sessions;
 mod shadows;
+mod sleeping;
 mod sparkplug;
 mod splits;
 mod splits_in_xmpp;

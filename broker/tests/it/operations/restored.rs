@@ -274,6 +274,8 @@ fn what_users_had_is_there_after_a_restore_and_no_table_is_forgotten() {
     seen.insert(Table::Holder as u8);
     // `mqtt::fleets` restores these.
     seen.extend([Table::MqttFleet as u8, Table::MqttMember as u8]);
+    // And `mqtt::sleeping` this.
+    seen.insert(Table::MqttSessionIndex as u8);
     // Nor do they have other servers: `shard::restore` has their queues, and `mqtt::operators` the counts of
     // losses.
     seen.extend([Table::FederationQueue as u8, Table::Losses as u8]);

@@ -14,7 +14,7 @@ use crate::evaluation::Evaluation;
 use crate::rollouts::jobs;
 use heronry_broker_engine::commands::{ANSWERS, Command, Order, State};
 use heronry_broker_engine::devices::Cause;
-use heronry_broker_engine::engine::rights::{Accounts, Facts};
+use heronry_broker_engine::engine::rights::Accounts;
 use heronry_broker_engine::engine::session::Session;
 use heronry_broker_engine::link::mqtt::Message;
 use heronry_broker_engine::link::mqtt::peer::{Deliver, Member};
@@ -57,14 +57,13 @@ pub(crate) fn closed_to(cx: &Evaluation<'_>, order: &Order) -> Result<Option<&'s
 pub(super) fn way<'a>(cx: &Evaluation<'a>, topic: &str) -> Result<Way<'a>> {
     let config = cx.engine.config();
     if !topic.is_empty()
-        && let Some(clients) = cx.listeners.filter(|clients| clients.is_connected(&cx.home))
+        && let Some(clients) = cx
+            .listeners
+            .filter(|clients| clients.is_connected(cx.engine, cx.rows.before, &cx.home))
         && let Some(service) = config.pubsub_service_of(cx.home.domain())
     {
-        let (topic, facts) = (
-            format!("{service}/{topic}"),
-            Facts::new(config, cx.rows.before, cx.engine.own_slot()),
-        );
-        return Ok(match clients.receivers(&facts, cx.rows.before, &cx.home, &topic) {
+        let topic = format!("{service}/{topic}");
+        return Ok(match clients.receivers(cx.engine, cx.rows.before, &cx.home, &topic) {
             Ok(receivers) if receivers.members.is_empty() => Way::Closed(UNSUBSCRIBED),
             Ok(receivers) => Way::Mqtt(topic, receivers),
             Err(denial) => Way::Denied(denial.error()),

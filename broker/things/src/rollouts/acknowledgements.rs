@@ -11,7 +11,7 @@ use crate::Result;
 use crate::commands::redelivery::{UNACKNOWLEDGED, is_unacknowledged};
 use crate::evaluation::Evaluation;
 use heronry_broker_engine::commands::Command;
-use heronry_broker_engine::engine::rights::Facts;
+
 use heronry_broker_engine::levels;
 use heronry_broker_engine::link::mqtt::things::{Attempt, EVENTS};
 use heronry_broker_engine::link::rollouts::Phase;
@@ -30,11 +30,10 @@ impl JobRow {
 /// Asks for a receipt for the event that was just announced, which is the document with this id. Returns whether a
 /// persistent session will send one.
 pub(super) fn ask_for_receipt(cx: &mut Evaluation<'_>, id: String) -> bool {
-    let facts = Facts::new(cx.engine.config(), cx.rows.before, cx.engine.own_slot());
     let topic = format!("{}/{EVENTS}", cx.home);
     let receivers = cx
         .listeners
-        .and_then(|clients| clients.receivers(&facts, cx.rows.before, &cx.home, &topic).ok());
+        .and_then(|clients| clients.receivers(cx.engine, cx.rows.before, &cx.home, &topic).ok());
     let is_kept = receivers.is_some_and(|receivers| !receivers.persistent.is_empty())
         && cx.engine.feature_level() >= levels::REDELIVERED_COMMANDS;
     if is_kept {

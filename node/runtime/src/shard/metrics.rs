@@ -179,6 +179,10 @@ pub const METRICS: &[Metric] = &[
         "`heronry#slow_subscribers` of the pubsub node: `keep`, `newest`, `disconnect`",
     )])
     .each(&[&["keep", "newest", "disconnect"]]),
+    Metric::gauge("heronry_mqtt_sessions_awake", "MQTT sessions in memory; `limits.mqtt.awake_sessions_max` bounds the idle ones"),
+    Metric::counter("heronry_mqtt_session_cache_total", "MQTT sessions that have entered or left memory")
+        .with(&[("event", "`woken` from disk, or `slept`")])
+        .each(&[&["woken", "slept"]]),
     Metric::counter("heronry_shard_entities_activated_total", "Actors that were started for sessions, pubsub nodes, rooms and topics"),
     Metric::gauge("heronry_shard_entities_active", "Actors of such entities that are running"),
     Metric::gauge("heronry_shard_entities_bytes", "Memory of their audiences and backlogs, as an estimate"),
@@ -342,6 +346,9 @@ pub(super) fn event(event: Event) {
         Event::SlowSubscriber(policy) => {
             counter!("heronry_fanout_slow_subscribers_total", "policy" => policy).increment(1);
         }
+        Event::Sleep(event, sessions) => {
+            counter!("heronry_mqtt_session_cache_total", "event" => event).increment(sessions)
+        }
         Event::Deferred => counter!("heronry_shard_entities_deferred_total").increment(1),
         Event::Passivated(reason) => {
             counter!("heronry_shard_entities_passivated_total", "reason" => reason).increment(1);
@@ -355,6 +362,7 @@ pub(super) fn event(event: Event) {
 pub(super) fn sums(sums: &Stats) {
     gauge!("heronry_shard_sessions", "state" => "attached").set(sums.attached as f64);
     gauge!("heronry_shard_sessions", "state" => "detached").set(sums.detached as f64);
+    gauge!("heronry_mqtt_sessions_awake").set(sums.awake_clients as f64);
     gauge!("heronry_shard_session_copies").set(sums.copies as f64);
     gauge!("heronry_shard_sessions_uncopied").set(sums.uncopied as f64);
     for (migration, shards) in Migration::ALL.iter().zip(sums.unmigrated) {

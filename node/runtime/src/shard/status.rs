@@ -218,6 +218,7 @@ impl Statuses {
             sums.detached += stats.detached;
             sums.component_connections += stats.component_connections;
             sums.components_disconnected += stats.components_disconnected;
+            sums.awake_clients += stats.awake_clients;
             sums.copies += stats.copies;
             sums.uncopied += stats.uncopied;
             for (sum, shards) in sums.unmigrated.iter_mut().zip(stats.unmigrated) {

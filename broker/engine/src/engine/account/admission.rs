@@ -66,7 +66,8 @@ impl<H: Hooks> Registrar<'_, H> {
             Ok(Some(mut row)) => {
                 let (clients, besides) = (self.hooks.client_index(), "");
                 let others = OtherSessions { clients, besides };
-                if given.is_some_and(|given| engine.give_roles((account.as_str(), &mut row), &given.roles, &others)) {
+                if given.is_some_and(|given| engine.give_roles((account.as_str(), &mut row), &given.roles, &others, io))
+                {
                     engine.follow_roles(transaction, account.as_str(), &mut row, io);
                     transaction.put(key(account), &row);
                 }

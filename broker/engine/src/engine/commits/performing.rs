@@ -23,6 +23,7 @@ impl Engine {
             ..
         } = transaction;
         self.seal_records(&mut writes, io);
+        self.index_mqtt_sessions(&mut writes, io);
         let entity = entity.as_ref().map(Entity::name);
         if !writes.is_empty() {
             debug_assert!(!self.split.is_sealed(), "a sealed shard writes");

@@ -29,6 +29,9 @@ use heronry_xmpp::xep::gateway_store::SERVICE_ACCOUNT;
 const REVIEWED: u32 = 1024;
 const WRITTEN: usize = 512;
 
+/// MQTT clients that a review looks at in one tick. They may have to be read from their rows.
+const REVIEWED_CLIENTS: usize = 512;
+
 /// What the engine knows of connection events in one term.
 #[derive(Debug, Default)]
 pub(crate) struct Connections {
@@ -44,7 +47,7 @@ pub(crate) struct Connections {
 enum Review {
     /// At the XMPP session with this index.
     Sessions(u32),
-    /// After the MQTT client with this full JID.
+    /// At the connected MQTT client with this full JID, or the next.
     Clients(String),
 }
 
@@ -202,6 +205,14 @@ impl Engine {
         let Some(review) = self.connections.review.take() else {
             return;
         };
+        let mut connected = Vec::new();
+        if let Review::Clients(from) = &review {
+            let names = self.mqtt_index(io.rows).connections("", from).take(REVIEWED_CLIENTS);
+            connected.extend(names.map(|(name, _)| {
+                let identity = clients.identity_of(self, &name, io).unwrap_or_default();
+                (name, identity)
+            }));
+        }
         let mut transaction = Transaction::of_shard();
         // Returns whether the slice is full.
         let mut visit = |engine: &mut Self, jid: &str, is_mqtt: bool, identity: &SessionIdentity| {
@@ -219,15 +230,16 @@ impl Engine {
                 Some(Review::Sessions(last.map_or(first + REVIEWED, |last| last + 1)))
             }
             Review::Sessions(_) => Some(Review::Clients(String::new())),
-            Review::Clients(after) => {
+            Review::Clients(_) => {
                 let mut last = None;
-                for (jid, connection) in clients.clients_after(&after).take(REVIEWED as usize) {
+                for (jid, identity) in connected {
+                    let is_full = visit(self, &jid, true, &identity);
                     last = Some(jid);
-                    if connection.is_some_and(|identity| visit(self, jid, true, identity)) {
+                    if is_full {
                         break;
                     }
                 }
-                last.map(|last| Review::Clients(last.to_owned()))
+                last.map(|last| Review::Clients(last + "\u{1}"))
             }
         };
         self.finish(transaction, io);

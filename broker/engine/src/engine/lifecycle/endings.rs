@@ -130,7 +130,7 @@ impl<H: Hooks> Router<'_, H> {
 
     /// Carries out a subject's waiting endings at once.
     pub(crate) fn end_now(&mut self, subject: &Subject, io: &mut Io<'_>) {
-        self.sweep_one(subject);
+        self.sweep_one(subject, io);
         for ending in self.engine.endings.waiting.remove(subject).unwrap_or_default() {
             self.carry_out_ending(ending, io);
             self.perform_ready(io);

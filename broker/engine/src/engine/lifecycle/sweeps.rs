@@ -78,7 +78,7 @@ impl<H: Hooks> Router<'_, H> {
         };
         let slice = self.engine.config.recovery_slice;
         if let Some(from) = sweep.next_client.take() {
-            sweep.next_client = self.clients().sweep(&sweep, &from, slice);
+            sweep.next_client = self.clients().sweep(&sweep, &from, slice, io);
         }
         if let Some(from) = sweep.next_session {
             let (sessions, to) = (&self.engine.sessions, from.saturating_add(slice as u32));
@@ -96,11 +96,11 @@ impl<H: Hooks> Router<'_, H> {
     }
 
     /// Has all sweeps judge one session now.
-    pub(crate) fn sweep_one(&mut self, subject: &Subject) {
+    pub(crate) fn sweep_one(&mut self, subject: &Subject, io: &Io<'_>) {
         let sweeps = std::mem::take(&mut self.engine.sweeps);
         for sweep in &sweeps {
             match subject {
-                Subject::Client(name) => drop(self.clients().sweep(sweep, name, 1)),
+                Subject::Client(name) => drop(self.clients().sweep(sweep, name, 1, io)),
                 Subject::Session(id) => {
                     let sessions = &self.engine.sessions;
                     let ending = sessions.find(*id).and_then(|it| sweep.ending_of(sessions.get(it)?));

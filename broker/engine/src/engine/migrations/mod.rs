@@ -26,16 +26,19 @@ const SLOTS_MAX: usize = 512;
 pub enum Migration {
     /// The index of MQTT subscriptions.
     Subscriptions = 1,
+    /// The index of MQTT sessions.
+    Sessions = 2,
 }
 
 impl Migration {
     /// All of them.
-    pub const ALL: &'static [Self] = &[Self::Subscriptions];
+    pub const ALL: &'static [Self] = &[Self::Subscriptions, Self::Sessions];
 
     /// Its name in metrics.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Subscriptions => "subscriptions",
+            Self::Sessions => "sessions",
         }
     }
 
@@ -43,6 +46,7 @@ impl Migration {
     pub const fn tables(self) -> &'static [Table] {
         match self {
             Self::Subscriptions => &[Table::MqttFilter, Table::MqttFilterLabel],
+            Self::Sessions => &[Table::MqttSessionIndex],
         }
     }
 

@@ -248,7 +248,7 @@ impl<H: Hooks> Router<'_, H> {
                 return self.answer_inspection(ticket, result, io);
             }
             Inspect::SessionsAt(full) => {
-                let sessions = self.sessions_at(&full);
+                let sessions = self.sessions_at(&full, io);
                 return self.answer_inspection(ticket, Administered::Sessions { sessions, next: None }, io);
             }
             Inspect::Subscriptions(account) => {
@@ -285,12 +285,15 @@ impl<H: Hooks> Router<'_, H> {
         })))
     }
 
-    fn sessions_at(&self, full: &str) -> Vec<SessionInfo> {
+    fn sessions_at(&self, full: &str, io: &Io<'_>) -> Vec<SessionInfo> {
         let (sessions, (account, resource)) = (&self.engine.sessions, full.split_once('/').unwrap_or_default());
         let of_xmpp = sessions
             .of_resource(account, resource)
             .and_then(|index| sessions.get(index));
-        let of_mqtt = self.hooks.client_index().listed_at(full);
+        let of_mqtt = self
+            .hooks
+            .client_index()
+            .listed(self.engine, full, (0, usize::from(!resource.is_empty())), io);
         of_xmpp.map(SessionInfo::from).into_iter().chain(of_mqtt).collect()
     }
 }

@@ -40,7 +40,11 @@ impl<H: Hooks> Router<'_, H> {
         let engine = &mut *self.engine;
         // Sessions that are loaded ahead still count at their leader.
         if !engine.is_loading() {
-            engine.meter.settle([&mut engine.sessions.tally, self.hooks.tally()]);
+            engine.meter.settle([
+                &mut engine.sessions.tally,
+                &mut engine.mqtt_index.tally,
+                self.hooks.tally(),
+            ]);
         }
     }
 

@@ -7,12 +7,16 @@ use prost::Message as _;
 
 use crate::engine::account::management::{self, AccountRow};
 use crate::engine::hooks::ClientIndex;
+use crate::engine::mqtt_index::Kind;
 use crate::engine::{Engine, Io, Transaction};
 use crate::identity::Identity;
 use crate::levels;
 use crate::policy::{HeldRoles, OwnersEffect, SharedRoles, Subject};
 use heronry_rows::Value;
 use heronry_xmpp::jid::BareJid;
+
+/// MQTT sessions of an account whose roles a login is compared with. An account with as many is treated as a fleet.
+const CLIENTS_MAX: usize = 256;
 
 /// Where the sessions are that an account has beside the one that logs in.
 pub struct OtherSessions<'a, C> {
@@ -64,18 +68,23 @@ impl Engine {
         (account, row): (&str, &mut AccountRow),
         given: &[String],
         others: &OtherSessions<'_, impl ClientIndex>,
+        io: &Io<'_>,
     ) -> bool {
         if given.is_empty() && row.login_roles.is_empty() && row.disputed_roles.is_empty() {
             return false;
         }
+        // A client without a connection may still have a will.
+        let index = self.mqtt_index(io.rows);
+        let names = index.names(Kind::Session, account, "").take(CLIENTS_MAX);
+        let clients = Vec::from_iter(names.filter_map(|name| Some((index.session(&name)?.grant, name))));
         let sessions = self.sessions.of_account(account).iter();
         let of_others = sessions
             .filter_map(|index| self.sessions.get(*index))
-            .map(|session| (session.full.as_str(), &session.identity))
-            .chain(others.clients.logins_of(account))
+            .map(|session| (session.full.as_str(), session.identity.grant()))
+            .chain(clients.iter().map(|(grant, name)| (&**name, grant.as_deref())))
             .filter(|(address, _)| *address != others.besides)
-            .map(|(_, identity)| identity.grant().map_or(&[][..], |grant| &grant.identity.roles));
-        let is_fleet = others.clients.is_fleet(account);
+            .map(|(_, grant)| grant.map_or(&[][..], |grant| &grant.identity.roles));
+        let is_fleet = others.clients.is_fleet(account) || clients.len() == CLIENTS_MAX;
         let mut disputed = BTreeSet::from_iter(row.disputed_roles.iter().filter(|_| is_fleet));
         for other in of_others.chain(is_fleet.then_some(&row.login_roles[..])) {
             let roles = given.iter().chain(other);
@@ -98,7 +107,7 @@ impl Engine {
         let (key, given) = (management::key(account), given.map_or(&[][..], |it| &it.roles));
         if self.feature_level >= levels::STANDING
             && let Some(Ok(mut row)) = self.row_after(transaction, &key, io).map(AccountRow::decode)
-            && self.give_roles((account.as_str(), &mut row), given, others)
+            && self.give_roles((account.as_str(), &mut row), given, others, io)
         {
             self.follow_roles(transaction, account.as_str(), &mut row, io);
             transaction.put(key, &row);

@@ -89,7 +89,7 @@ impl Engine {
                 None => session.takes_bare() && !self.is_for_nodes::<H>(stanza),
             };
         }
-        is_taken && !amp::may_have_rules(stanza) && !hooks.client_index().may_take_messages(to.bare_str())
+        is_taken && !amp::may_have_rules(stanza) && !hooks.client_index().may_take_messages(self, to.bare_str())
     }
 
     /// Whether a session's device keeps up, and its account has no block list, push registration or archive.

@@ -11,7 +11,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use super::hooks::ClientIndex;
 use super::{Administered, BatchNo, Engine, Event, Hooks, Io, Loss, Output, Router};
 use crate::link::{Conn, Durable, EdgeId, ShardId, ToEdge, ToPeer, ToShard};
 use crate::policy::{Action, Attempt, Subject, Verdict};
@@ -141,8 +140,14 @@ impl<H: Hooks> Router<'_, H> {
     pub(crate) fn poll_trace(&mut self, id: u64, jid: Jid, io: &Io<'_>) -> Administered {
         if self.engine.traces.len() < TRACES_MAX && !self.engine.traces.iter().any(|trace| trace.id == id) {
             let mut trace = Trace::new(id, jid.clone());
-            let clients = self.hooks.client_index().connections_at(&jid).take(mqtt::CLIENTS_MAX);
-            trace.clients.extend(clients.map(|(at, name)| (at, name.into())));
+            let clients = self
+                .engine
+                .mqtt_index(io.rows)
+                .connections(jid.as_str(), "")
+                .take(mqtt::CLIENTS_MAX);
+            trace
+                .clients
+                .extend(clients.map(|(name, row)| (row.socket(), name.into())));
             self.engine.traces.push(trace);
         }
         let Some(trace) = self.engine.traces.iter_mut().find(|trace| trace.id == id) else {

@@ -13,7 +13,6 @@ mod returning;
 mod revoking;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use prost::Message;
 
@@ -36,10 +35,9 @@ use heronry_rows::{Key, Rows, RowsError, Value};
 pub(super) struct Fleets {
     /// The fleets of all shards, by account.
     known: BTreeMap<Box<str>, Fleet>,
-    pub(super) directory: directory::Directory,
+
     left: placing::Left,
-    /// Until a term begins: the hosted sessions whose wills are in their grace period.
-    in_grace: Vec<Arc<str>>,
+
     /// For each shard, how many of its orders to end a fleet's clients are not committed here.
     revocations: BTreeMap<ShardId, usize>,
 }
@@ -175,7 +173,7 @@ impl MqttService<'_> {
             Some(News::Listens(listens)) => self.member_listens(transaction, name, &listens),
             Some(News::Lost(lost)) => self.member_lost(name, &lost),
             Some(News::Disbanded(())) => self.host_disbanded(transaction, name, io),
-            Some(News::Returned(will)) => self.will_arrives(will),
+            Some(News::Returned(will)) => self.will_arrives(will, io),
             None => {}
         }
     }

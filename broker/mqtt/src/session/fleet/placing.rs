@@ -39,11 +39,9 @@ impl MqttService<'_> {
         }
         // A new fleet waits for all shards, so none begins while one has no leader.
         let becomes_fleet = || {
-            let connected = sessions
-                .clients
-                .awake_of(account)
-                .filter(|(_, client)| client.has_connection());
-            (sessions.count_of(account) >= SESSIONS_AT_HOME_MAX || connected.count() >= CONNECTED_AT_HOME_MAX)
+            let index = self.engine.mqtt_index(io.rows);
+            (index.count_of(account) >= SESSIONS_AT_HOME_MAX
+                || index.connections(account, "").nth(CONNECTED_AT_HOME_MAX - 1).is_some())
                 && self.engine.feature_level() >= heronry_broker_engine::levels::FLEETS
                 && self.other_shards().all(|shard| self.engine.peers().is_led(shard))
                 && !sessions.has_profile(self.engine, name, io)
@@ -130,9 +128,12 @@ impl MqttService<'_> {
     }
 
     /// Notes a session that has ended, if the client's next one may begin in another shard.
-    pub(in super::super) fn note_left(&mut self, name: &str) {
+    pub(in super::super) fn note_left(&mut self, name: &str, io: &Io<'_>) {
         let (sessions, account) = (&self.mqtt.sessions, account_of(name));
-        if (sessions.fleets.contains(account) || sessions.count_of(account) > 0) && self.home_of(name).is_none() {
+        // The index still counts this session.
+        if self.home_of(name).is_none()
+            && (sessions.fleets.contains(account) || self.engine.mqtt_index(io.rows).count_of(account) > 1)
+        {
             self.mqtt.sessions.fleets.left.names[0].insert(name.into());
         }
     }

@@ -13,7 +13,7 @@ use crate::MqttService;
 use crate::rows::{client_key, split_key};
 use heronry_broker_engine::engine::session::Receipt;
 use heronry_broker_engine::engine::{Effect, Gathering, Io, Loss, RefusalReason, Transaction};
-use heronry_broker_engine::link::mqtt::fleet::{Listens, News};
+use heronry_broker_engine::link::mqtt::fleet::{Listens, News, Report};
 use heronry_broker_engine::link::mqtt::{Message, Options};
 use heronry_broker_engine::link::{Forward, ShardId};
 use heronry_broker_engine::tables::Table;
@@ -45,14 +45,11 @@ impl MqttService<'_> {
 
     /// The members at an address that have subscribed to the topic `name`.
     pub(in super::super) fn members_subscribed(&self, to: &Jid, name: &str, io: &Io<'_>) -> Vec<(String, Options)> {
-        let directory = &self.mqtt.sessions.fleets.directory;
-        if !directory.may_listen(to.bare_str()) {
+        if !self.mqtt.sessions.fleets.contains(to.bare_str()) {
             return Vec::new();
         }
         if to.is_bare() {
-            let matching = directory.listeners.matching(&format!("{to}/{name}")).into_iter();
-            let members = matching.filter_map(|(key, options)| Some((key.split_once('\0')?.1.to_owned(), *options)));
-            return members.collect();
+            return self.engine.mqtt_index(io.rows).listeners(to.as_str(), name).collect();
         }
         // The index would yield the whole fleet.
         let prefix = client_key(self.engine, Table::MqttMember, to.as_str(), b"$");
@@ -76,12 +73,12 @@ impl MqttService<'_> {
         message: &Message,
         io: &mut Io<'_>,
     ) -> bool {
-        let directory = &self.mqtt.sessions.fleets.directory;
-        let able = members.iter().filter(|(name, options)| {
-            let mut member = directory.at(name);
-            member.any(|(_, is_connected)| is_connected || options.qos.min(message.qos) > 0)
-        });
-        let hosts: BTreeSet<_> = able.filter_map(|(name, _)| self.host_of(name)).collect();
+        let mut hosts = BTreeSet::new();
+        for (name, options) in members {
+            let is_able = |report: Report| report.is_connected == Some(true) || options.qos.min(message.qos) > 0;
+            let host = self.host_of(name).filter(|host| !hosts.contains(host));
+            hosts.extend(host.filter(|_| self.member(name, io).is_some_and(is_able)));
+        }
         let (mut part, mut bytes, mut is_taken) = (Transaction::of_shard(), 0, false);
         for host in hosts {
             if self.engine.peers().pressure(host, io.elapsed).owed >= self.engine.config().limits.forwards_max as u64 {

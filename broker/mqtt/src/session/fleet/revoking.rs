@@ -57,8 +57,7 @@ impl MqttService<'_> {
 
     /// Has the members at an address ended by their hosts, each in a batch of its own. Returns whether there was any.
     pub(in super::super) fn end_members(&mut self, jid: &Jid, cause: Cause, io: &mut Io<'_>) -> bool {
-        let members = self.mqtt.sessions.fleets.directory.at(jid.as_str());
-        let names: Vec<String> = members.map(|(name, _)| name.to_owned()).collect();
+        let names = self.members_at(jid.as_str(), "", usize::MAX, io);
         for name in &names {
             let (mut transaction, host) = (transaction_of(name), self.engine.config().shard_of(name));
             self.set_member(&mut transaction, name, &Report::default(), io);

@@ -90,11 +90,6 @@ impl Cache {
         [&self.prefix[..], key.as_bytes()].concat().into()
     }
 
-    /// Whether the shard is known to have no entry.
-    pub(in crate::session) fn is_empty(&self) -> bool {
-        !self.is_partial && self.entries.is_empty()
-    }
-
     /// The memory of its entries, as an estimate.
     pub(super) const fn bytes(&self) -> usize {
         self.bytes

@@ -74,7 +74,7 @@ impl MqttService<'_> {
     }
 
     /// Takes a subscription from its row at the start of a term, unless the index has it in a row.
-    pub(in crate::session) fn load_into_index(&mut self, name: &str, filter: &str, options: Options) {
+    pub(crate) fn load_into_index(&mut self, name: &str, filter: &str, options: Options) {
         if self.is_indexed() {
             return;
         }

@@ -79,6 +79,7 @@ impl MqttService<'_> {
 
     /// Answers the flushes for which a client's earlier turns are taken.
     pub(super) fn answer_flushes(&mut self, name: &str, io: &mut Io<'_>) {
+        self.mqtt.sessions.wake(self.engine, name, io);
         let Sessions {
             clients,
             wills,

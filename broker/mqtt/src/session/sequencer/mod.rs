@@ -108,6 +108,11 @@ impl Sequencer {
         self.frames.get(name).and_then(Frames::disconnect).is_some()
     }
 
+    /// Whether a client has a request that is not finished.
+    pub(super) fn has_frames(&self, name: &str) -> bool {
+        self.frames.contains_key(name)
+    }
+
     /// How many frames of a client have begun and are not answered.
     pub(super) fn running(&self, name: &str) -> usize {
         self.frames.get(name).map_or(0, |frames| frames.running.len())

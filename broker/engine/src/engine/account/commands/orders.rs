@@ -19,6 +19,7 @@ use crate::engine::account::roster::long::RosterListing;
 use crate::engine::account::roster::row::{RosterRow, roster_key};
 use crate::engine::hooks::{Cause, ClientIndex, Clients};
 use crate::engine::lifecycle::endings::Ending;
+use crate::engine::mqtt_index;
 use crate::engine::operations::scans::Subject;
 use crate::engine::session::Receipt;
 use crate::engine::shards::revocations::fleet_timed_out;
@@ -281,13 +282,12 @@ impl<H: Hooks> Administration<'_, H> {
         match task {
             Task::Count(users) => match AccountListing::count(users, self.slots()) {
                 Some(listing) => return Ok(Part::ToRead(Box::new(listing.of_domain(only)))),
-                None => outcome.add_field(users.fields().0, self.present(users, only).len().to_string()),
+                None => outcome.add_field(users.fields().0, self.present(users, only, io).len().to_string()),
             },
             Task::List(users) => match AccountListing::list(users, self.slots(), order.max) {
                 Some(listing) => return Ok(Part::ToRead(Box::new(listing.of_domain(only)))),
                 None => {
-                    let present = self.present(users, only).into_iter().take(order.max);
-                    let present = present.map(str::to_owned).collect();
+                    let present = self.present(users, only, io).into_iter().take(order.max).collect();
                     outcome.fields.insert(users.fields().1.to_owned(), present);
                 }
             },
@@ -324,7 +324,7 @@ impl<H: Hooks> Administration<'_, H> {
                 }
                 if let Some(cause) = ends_clients(task) {
                     let is_crowded =
-                        |jid: &&Jid| jid.is_bare() && self.router().clients().are_many(jid.as_str(), cause);
+                        |jid: &&Jid| jid.is_bare() && self.router().clients().are_many(jid.as_str(), cause, io);
                     let crowded: Vec<Jid> = subjects.iter().filter(is_crowded).cloned().collect();
                     if !crowded.is_empty() {
                         return Ok(Part::AfterClients(crowded, cause));
@@ -444,12 +444,20 @@ impl<H: Hooks> Administration<'_, H> {
     }
 
     /// The accounts that are online, active or idle: of one domain, or of all.
-    fn present(&self, users: Users, only: Option<&str>) -> HashSet<&str> {
+    fn present(&self, users: Users, only: Option<&str>, io: &Io<'_>) -> HashSet<String> {
         let all = || self.engine.sessions.iter().map(|(_, session)| session);
         let sessions = || all().filter(|session| !session.is_domain());
         let online = || sessions().map(|session| session.full.bare_str());
         let is_here = |account: &&str| self.engine.config.shard_of(account) == self.engine.id;
-        let clients = || self.hooks.client_index().connected_accounts().filter(is_here);
+        let connected = [mqtt_index::Kind::Connected, mqtt_index::Kind::ConnectedMember]
+            .map(|kind| self.engine.mqtt_index(io.rows).names(kind, "", ""));
+        let connected = Vec::from_iter(connected.into_iter().flatten());
+        let clients = || {
+            connected
+                .iter()
+                .map(|name| crate::link::mqtt::peer::account_of(name))
+                .filter(is_here)
+        };
         let available = || sessions().filter(|session| session.presence.is_some());
         let active = || available().map(|session| session.full.bare_str()).chain(clients());
         let mut present: HashSet<&str> = match users {
@@ -461,7 +469,7 @@ impl<H: Hooks> Administration<'_, H> {
             _ => online().chain(clients()).collect(),
         };
         present.retain(|account| only.is_none_or(|only| account.rsplit('@').next() == Some(only)));
-        present
+        present.into_iter().map(str::to_owned).collect()
     }
 
     /// §4.23: queues an announcement for the available resources of one domain or of all, and returns whether there was

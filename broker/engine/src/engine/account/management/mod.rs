@@ -301,7 +301,7 @@ impl<H: Hooks> Router<'_, H> {
             return io.out.push(Output::Administered { ticket, result });
         }
         if let Some((account, cause)) = request.ends_clients()
-            && self.clients().are_many(account.as_str(), cause)
+            && self.clients().are_many(account.as_str(), cause, io)
         {
             let request = Ending::Administer(ticket, Box::new(request));
             return self.end_clients_first(request, &[account.as_str()], cause, io);
@@ -326,7 +326,7 @@ impl<H: Hooks> Router<'_, H> {
             }
             Administer::Keys(command) => self.registrar().manage_keys(ticket, command, io),
             Administer::Sessions { account, from } => {
-                let result = self.list_sessions(account.as_ref(), from);
+                let result = self.list_sessions(account.as_ref(), from, io);
                 io.out.push(Output::Administered { ticket, result });
             }
             Administer::Federation => {

@@ -15,6 +15,9 @@ use heronry_xmpp::stream::StreamError;
 /// Sessions that one page of a list looks at.
 const PAGE: u32 = 2048;
 
+/// The same for MQTT sessions, which may have to be read from their rows.
+const CLIENTS_PAGE: u32 = 512;
+
 /// The numbers of MQTT sessions in a list begin here.
 const FIRST_CLIENT: u32 = 1 << 31;
 
@@ -70,15 +73,23 @@ impl<H: Hooks> Router<'_, H> {
     }
 
     /// A page of the sessions of one account, or of all, from that number on.
-    pub(super) fn list_sessions(&self, account: Option<&BareJid>, from: u32) -> Administered {
+    pub(super) fn list_sessions(&self, account: Option<&BareJid>, from: u32, io: &Io<'_>) -> Administered {
+        let page_of_clients = |address: &str, skipped: u32| {
+            let sessions =
+                self.hooks
+                    .client_index()
+                    .listed(self.engine, address, (skipped as usize, CLIENTS_PAGE as usize), io);
+            let next = from
+                .checked_add(CLIENTS_PAGE)
+                .filter(|_| sessions.len() == CLIENTS_PAGE as usize);
+            (sessions, next)
+        };
         let Some(account) = account else {
             if let Some(skipped) = from.checked_sub(FIRST_CLIENT) {
-                let clients = self.hooks.client_index().listed(skipped as usize);
-                let sessions: Vec<_> = clients.take(PAGE as usize).collect();
-                let next = from.checked_add(PAGE).filter(|_| sessions.len() == PAGE as usize);
+                let (sessions, next) = page_of_clients("", skipped);
                 return Administered::Sessions { sessions, next };
             }
-            let clients = self.hooks.client_index().listed(0).next().map(|_| FIRST_CLIENT);
+            let clients = (self.engine.mqtt_sessions() != (0, 0)).then_some(FIRST_CLIENT);
             let end = from.saturating_add(PAGE);
             let numbered = self.engine.sessions.numbered(from..end);
             let sessions = numbered.map(SessionInfo::from).collect();
@@ -87,9 +98,7 @@ impl<H: Hooks> Router<'_, H> {
         };
         // The first page has all XMPP sessions, of which an account has few.
         let of_xmpp = self.engine.sessions_of_account(account.as_str()).filter(|_| from == 0);
-        let clients = self.hooks.client_index().listed_of(account, from as usize);
-        let mut sessions: Vec<_> = clients.take(PAGE as usize).collect();
-        let next = from.checked_add(PAGE).filter(|_| sessions.len() == PAGE as usize);
+        let (mut sessions, next) = page_of_clients(account.as_str(), from);
         sessions.splice(..0, of_xmpp.map(SessionInfo::from));
         Administered::Sessions { sessions, next }
     }

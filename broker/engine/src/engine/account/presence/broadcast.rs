@@ -150,7 +150,7 @@ impl<H: Hooks> Router<'_, H> {
         index: SessionIndex,
         io: &mut Io<'_>,
     ) {
-        for presence in self.available_clients(account.as_str()) {
+        for presence in self.available_clients(account.as_str(), io) {
             self.engine.show(transaction, index, None, &presence, io);
         }
         for (other, presence) in self.engine.shown_by(account) {
@@ -294,7 +294,7 @@ impl<H: Hooks> Router<'_, H> {
                 .collect()
         };
         if sees && !self.engine.blocks(&account, prober, io) {
-            let clients = self.available_clients(to.as_str());
+            let clients = self.available_clients(to.as_str(), io);
             answers.extend(clients.into_iter().map(Arc::unwrap_or_clone));
         }
         let answers = if !answers.is_empty() {
@@ -509,8 +509,10 @@ fn echo(probe: &Stanza, kind: PresenceType, from: &Jid) -> Stanza {
 
 impl<H: Hooks> Router<'_, H> {
     /// The presence of the connected clients at a bare or full JID.
-    pub(crate) fn available_clients(&self, address: &str) -> Vec<Arc<Stanza>> {
-        self.hooks.client_index().presences(address, PresenceType::Available)
+    pub(crate) fn available_clients(&self, address: &str, io: &Io<'_>) -> Vec<Arc<Stanza>> {
+        self.hooks
+            .client_index()
+            .presences(self.engine, address, PresenceType::Available, io)
     }
 
     /// Sends `to` a presence of this type from each connected client of an account.
@@ -522,7 +524,11 @@ impl<H: Hooks> Router<'_, H> {
         to: &Jid,
         io: &mut Io<'_>,
     ) {
-        for presence in self.hooks.client_index().presences(account.as_str(), type_) {
+        for presence in self
+            .hooks
+            .client_index()
+            .presences(self.engine, account.as_str(), type_, io)
+        {
             self.engine
                 .send_presence(transaction, presence, vec![to.clone()], Vec::new(), None, io);
         }

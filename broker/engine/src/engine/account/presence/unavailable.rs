@@ -169,7 +169,7 @@ impl<H: Hooks> Router<'_, H> {
         if let (Some(row), Some(full)) = (row, full)
             // A new session or client with the same resource must not appear unavailable.
             && self.engine.sessions.of_resource(account.as_str(), full.resource()).is_none()
-            && self.available_clients(full.as_str()).is_empty()
+            && self.available_clients(full.as_str(), io).is_empty()
         {
             let directed = row.directed.iter().filter_map(|jid| Jid::parse(jid).ok()).collect();
             let engine = &mut *self.engine;

@@ -157,7 +157,7 @@ impl<H: Hooks> Registrar<'_, H> {
         }
         let row = self.engine.account(&account, io).ok().flatten();
         change.version = Some(row.map_or(0, |row| row.version));
-        let are_many = self.router().clients().are_many(account.as_str(), cause);
+        let are_many = self.router().clients().are_many(account.as_str(), cause, io);
         match are_many {
             true => self
                 .router()

@@ -1,0 +1,188 @@
+//! Sessions that sleep, and the index that stands for them. All other tests have idle sessions sleep too.
+
+use std::collections::BTreeSet;
+
+use super::*;
+use heronry_broker::levels;
+use heronry_broker::shard::{Administer, Migration};
+use heronry_broker::testkit::Fault;
+
+const TICK: Duration = Duration::from_millis(250);
+
+impl World {
+    fn awake_clients(&self) -> usize {
+        self.each_shard().map(|shard| shard.stats().awake_clients).sum()
+    }
+
+    /// Sessions with a connection and without, as the gauges show them.
+    fn gauges(&self) -> (usize, usize) {
+        let stats = self.each_shard().map(|shard| shard.stats());
+        stats.fold((0, 0), |sums, it| (sums.0 + it.attached, sums.1 + it.detached))
+    }
+
+    pub(super) fn session_index(&self) -> BTreeSet<String> {
+        let rows = self.disks().flat_map(|disk| disk.rows());
+        let rows = rows.filter(|(key, _)| Table::of_key(key) == Some(Table::MqttSessionIndex));
+        rows.map(|(key, row)| format!("{} {}", key.escape_ascii(), row.escape_ascii()))
+            .collect()
+    }
+
+    fn kill_all_leaders(&mut self) {
+        for shard in 0..self.disks().count() {
+            self.fault(Fault::Leader {
+                shard,
+                keep_messages: true,
+                keep_batches: shard % 2 == 0,
+            });
+        }
+        self.drain();
+    }
+
+    /// Has the leaders make the index anew, from the rows of the sessions.
+    #[track_caller]
+    fn assert_index_is_true(&mut self) {
+        self.sleep(1);
+        let (index, gauges) = (self.session_index(), self.gauges());
+        self.set_level(levels::MIGRATIONS - 1);
+        assert_eq!((self.session_index().len(), self.gauges()), (0, gauges));
+        self.set_level(levels::MIGRATIONS);
+        assert!(self.until(40, |world| world.unmigrated(Migration::Sessions) == 0));
+        self.sleep(1);
+        assert_eq!(self.session_index(), index);
+    }
+}
+
+/// A fleet of bob with wills, of which every second client has left; each has a message in its queue then.
+fn with_fleet(mut world: World) -> (World, Vec<usize>) {
+    let publisher = world.client("ann/c");
+    let fleet =
+        Vec::from_iter((0..20).map(|id| world.client_with(&format!("bob/{id}"), with_will(lasting(1000), 500))));
+    for (number, &client) in fleet.iter().enumerate() {
+        for filter in ["t", "$xmpp/#", "$share/g/jobs"].iter().take(1 + number % 3) {
+            world.subscribe(client, filter, options(1));
+        }
+    }
+    fleet.iter().step_by(2).for_each(|client| world.leave_silently(*client));
+    world.publish(publisher, message("t", "x", 1));
+    (world, fleet)
+}
+
+#[test]
+fn packet_identifiers_and_order_survive_sleep() {
+    let mut world = world_of(Topology::Apart, 1);
+    let (reader, publisher) = (world.subscriber("bob/c", "t", 2), world.client("ann/c"));
+    for number in 1..=6 {
+        if number == 3 {
+            world.leave_silently(reader);
+        }
+        assert_eq!(world.awake_clients(), 0);
+        world.publish(publisher, message("t", &number.to_string(), 2));
+    }
+    assert!(world.reconnect(reader));
+    let ids = Vec::from_iter(world.clients[reader].messages.iter().map(|message| message.id));
+    assert_eq!(ids, [1, 2, 3, 4, 5, 6]);
+    assert_eq!(world.got(reader), ["t 1", "t 2", "t 3", "t 4", "t 5", "t 6"]);
+    assert_eq!(world.awake_clients(), 0);
+}
+
+#[test]
+fn the_cache_keeps_its_bound_and_no_offline_session() {
+    let mut world = World::of_shards(
+        Topology::Apart,
+        1,
+        vec![heronry_broker::testkit::Device::told(&desk("bob"))],
+        1,
+    );
+    world.configure(|config| config.limits.mqtt.awake_sessions_max = 30);
+    let clients = Vec::from_iter((0..100).map(|id| world.subscriber(&format!("bob/{id}"), "t", 1)));
+    assert_eq!(world.awake_clients(), 30);
+    world.publish(clients[0], message("t", "x", 1));
+    assert!(clients.iter().all(|client| world.got(*client) == ["t x"]));
+    (0..4).for_each(|_| world.sleep(1));
+    assert_eq!(world.awake_clients(), 30);
+    clients.iter().for_each(|client| world.leave_silently(*client));
+    (0..4).for_each(|_| world.sleep(1));
+    assert_eq!((world.awake_clients(), world.gauges()), (0, (0, 100)));
+}
+
+#[test]
+fn a_migration_survives_changes_and_kills() {
+    let mut world = World::of_shards(
+        Topology::Apart,
+        1,
+        vec![heronry_broker::testkit::Device::told(&desk("bob"))],
+        1,
+    );
+    world.set_level(levels::MIGRATIONS - 1);
+    let clients = Vec::from_iter((0..1500).map(|id| world.subscriber(&format!("bob/{id}"), &format!("t/{id}"), 1)));
+    clients[100..].iter().for_each(|client| world.leave_silently(*client));
+    world.configure(|config| config.feature_level = levels::MIGRATIONS);
+    world.kill_all_leaders();
+    let (mut ticks, mut left) = (0, 1400);
+    while world.unmigrated(Migration::Sessions) > 0 {
+        world.pass(TICK);
+        world.drain();
+        world.leave_silently(clients[left - 1400]);
+        (ticks, left) = (ticks + 1, left + 1);
+        if ticks == 2 {
+            assert!(world.unmigrated(Migration::Sessions) > 0 && !world.session_index().is_empty());
+            world.kill_all_leaders();
+            // The next leader has not begun to copy, so only its memory has the end of this session.
+            world.clients[clients[100]].connect = Connect {
+                client_id: "100".into(),
+                clean_start: true,
+                ..Connect::default()
+            };
+            world.reconnect(clients[100]);
+            world.leave_silently(clients[100]);
+        }
+    }
+    assert_eq!(world.gauges(), (1500 - left, left - 1));
+    world.assert_index_is_true();
+    world.kill_all_leaders();
+    assert_eq!(world.gauges(), (1500 - left, left - 1));
+    world.sleep(1001);
+    assert!(world.until(400, |world| world.gauges() == (1500 - left, 0)));
+}
+
+#[test]
+fn a_split_divides_the_index_and_its_counts() {
+    let (mut world, fleet) = with_fleet(world_of(Topology::Apart, 1));
+    let watcher = world.subscriber("cy/c", "will", 1);
+    world.split(12);
+    world.kill_all_leaders();
+    assert_eq!(world.gauges(), (12, 10));
+    world.assert_index_is_true();
+    assert!(world.reconnect(fleet[18]));
+    assert_eq!(world.got(fleet[18]), ["t x"]);
+    world.sleep(501);
+    assert_eq!(world.got(watcher), ["will gone"; 9]);
+    world.sleep(500);
+    assert_eq!(world.gauges(), (13, 0));
+}
+
+#[test]
+fn a_restore_makes_the_index_anew() {
+    let mut world = restore(&with_fleet(world()).0);
+    world.kill_all_leaders();
+    assert_eq!(world.gauges(), (USERS.len(), 20));
+    world.assert_index_is_true();
+    let client = world.client_with("bob/18", lasting(1000));
+    assert_eq!(world.got(client), ["t x"]);
+    world.sleep(1001);
+    assert_eq!(world.rows_in(Table::MqttSession), 1);
+}
+
+#[test]
+fn the_removal_of_an_account_leaves_no_entry_with_its_name() {
+    let (mut world, _) = with_fleet(world_of(Topology::Apart, 1));
+    let of_bob = |world: &World| world.session_index().iter().filter(|it| it.contains("bob@")).count();
+    world.kill_all_leaders();
+    assert!(of_bob(&world) > 40);
+    let bob = desk("bob").bare();
+    world.administer(world.shard_of(&bob), Administer::Delete(bob));
+    assert!(world.until(40, |world| !world.administered.is_empty()));
+    world.sleep(1);
+    assert_eq!((of_bob(&world), world.gauges()), (0, (1, 0)));
+    world.assert_index_is_true();
+}
