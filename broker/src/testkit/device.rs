@@ -71,6 +71,11 @@ impl Log {
     pub fn messages(&self) -> usize {
         self.received.len()
     }
+
+    /// The ids of those messages, in order.
+    pub fn message_ids(&self) -> impl Iterator<Item = &str> {
+        self.received.iter().map(|received| received.id.as_str())
+    }
 }
 
 #[derive(Debug)]
@@ -78,6 +83,10 @@ pub(super) struct Received {
     pub(super) id: String,
     /// It had been stored (XEP-0203).
     pub(super) delayed: bool,
+    /// The socket on which it came.
+    socket: u32,
+    /// That socket was lost before `<enabled/>`, so the device can never confirm the message.
+    pub(super) is_orphaned: bool,
 }
 
 #[derive(Debug)]
@@ -348,6 +357,11 @@ impl Device {
 
     /// Its socket is gone.
     pub(super) fn cut(&mut self) {
+        if self.management.is_none() {
+            let last = self.log.received.iter_mut().rev();
+            last.take_while(|it| it.socket == self.socket)
+                .for_each(|it| it.is_orphaned = true);
+        }
         self.phase = Phase::Offline;
     }
 
@@ -529,7 +543,12 @@ impl Device {
             Kind::Message(_) => {
                 let root = stanza.root_element().expect("the broker sends stanzas");
                 let delayed = root.child("delay", "urn:xmpp:delay").is_some();
-                self.log.received.push(Received { id, delayed });
+                self.log.received.push(Received {
+                    id,
+                    delayed,
+                    socket: self.socket,
+                    is_orphaned: false,
+                });
             }
             Kind::Iq(_) => self.send(&stanza.result(None), None, wishes),
             Kind::Presence(_) => {}

@@ -16,6 +16,8 @@ pub struct Leniency {
     pub sessions_die: bool,
     /// Two nodes may die at once, so what was accepted may die with them.
     pub two_may_die: bool,
+    /// A message may come again if its device has lost the socket after it, and before `<enabled/>`.
+    pub before_enabled: bool,
 }
 
 impl World {
@@ -47,10 +49,13 @@ impl World {
                 Act::ChatState { to } => (to, false),
                 _ => continue,
             };
-            let mut came = 0;
+            let (mut came, mut excused) = (0, 0);
             for (place, device) in self.recipients(to).enumerate() {
                 let received = || device.log.received.iter().filter(|received| received.id == sent.id);
                 came += received().count();
+                excused += received()
+                    .filter(|it| leniency.before_enabled && it.is_orphaned)
+                    .count();
                 let position = device.log.received.iter().position(|received| received.id == sent.id);
                 let (Some(position), Some(received)) = (position, received().next()) else {
                     continue;
@@ -67,7 +72,7 @@ impl World {
             if matters && sent.accepted && came == 0 && !answered.contains(sent.id.as_str()) && !leniency.two_may_die {
                 broken.push(format!("{} was accepted and never came", sent.id));
             }
-            if came > 1 && !leniency.sessions_die {
+            if came > 1 + excused && !leniency.sessions_die {
                 broken.push(format!("{} came {came} times", sent.id));
             }
         }

@@ -169,6 +169,7 @@ fn a_node_dies_at_every_step_of_a_split() {
     let leniency = Leniency {
         sessions_die: true,
         two_may_die: false,
+        before_enabled: false,
     };
     for edge in 0..2 {
         at_every_step_of_a_split(Topology::Apart, leniency, |_, _| death(edge));
@@ -182,6 +183,7 @@ fn a_lone_node_is_killed_at_every_step_of_a_split() {
     let leniency = Leniency {
         sessions_die: true,
         two_may_die: true,
+        before_enabled: false,
     };
     at_every_step_of_a_split(Topology::Alone, leniency, |_, _| death(0));
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::promises::{balcony, balcony_at_once, check_resumed, looking_away, until_enabled};
+use super::promises::{BEFORE_ENABLED, balcony, balcony_at_once, check_resumed, looking_away};
 use crate::mqtt::faults::node_dies;
 use crate::world::World;
 use crate::xmpp::rooms::{device, say, use_actors};
@@ -35,31 +35,32 @@ fn hand_over(shard: usize, keep: bool) -> Fault {
     }
 }
 
-/// Fails at every step of a scene whose two devices are each led on the machine of their edge. `fail` gets one of those machines,
-/// and what varies the failure.
-fn at_every_step(scene: Scene, topology: Topology, seed: u64, fail: impl Fn(&mut World, usize, &mut Seed)) {
-    let placed = || {
-        let mut world = scene(topology, seed);
-        for machine in 0..2 {
-            let shard = world.shard_of(&world.devices[machine].account);
-            while world.node_of_leader(shard) != core_of(topology, machine) {
-                world.fault(Fault::Leader {
-                    shard,
-                    keep_messages: true,
-                    keep_batches: true,
-                });
-            }
+/// A scene whose two devices are each led on the machine of their edge.
+fn placed(scene: Scene, topology: Topology, seed: u64) -> World {
+    let mut world = scene(topology, seed);
+    for machine in 0..2 {
+        let shard = world.shard_of(&world.devices[machine].account);
+        while world.node_of_leader(shard) != core_of(topology, machine) {
+            world.fault(Fault::Leader {
+                shard,
+                keep_messages: true,
+                keep_batches: true,
+            });
         }
-        world
-    };
+    }
+    world
+}
+
+/// Fails at every step of a [`placed`] scene. `fail` gets one of the two machines, and what varies the failure.
+fn at_every_step(scene: Scene, topology: Topology, seed: u64, fail: impl Fn(&mut World, usize, &mut Seed)) {
+    let placed = || placed(scene, topology, seed);
     let (mut whole, mut draw) = (placed(), Seed::new(seed));
     while whole.run(1) {}
     for (step, machine) in (0..whole.steps()).flat_map(|step| [(step, 0), (step, 1)]) {
         let mut world = placed();
         world.run(step);
-        let leniency = until_enabled(&world);
         fail(&mut world, machine, &mut draw);
-        check_resumed(world, leniency, &(topology, seed, step, machine));
+        check_resumed(world, BEFORE_ENABLED, &(topology, seed, step, machine));
     }
 }
 
@@ -94,6 +95,42 @@ fn a_machine_dies_at_every_step_of_logins_with_one_request() {
 #[test]
 fn a_machine_dies_at_every_step_of_an_inactive_device() {
     at_every_step(looking_away, Topology::Machines, 5, dies);
+}
+
+/// A bound session gets stanzas (RFC 6120 §7.1). XEP-0198 counts them only from `<enabled/>` on (§4), and without its id the
+/// device cannot resume (§5). Two worlds that differ only in what the device has read look the same to the broker, so it has
+/// to repeat the message in both, or lose it in one.
+#[test]
+fn only_a_device_knows_whether_it_has_read_a_message_before_enabled() {
+    let mut repeated = 0;
+    for (seed, machine) in (0..40).flat_map(|seed| [(seed, 0), (seed, 1)]) {
+        let mut world = placed(balcony, Topology::Together, seed);
+        let mut steps = 0;
+        while world.devices[machine].log.messages() == 0 {
+            assert!(world.run(1));
+            steps += 1;
+        }
+        let device = &world.devices[machine];
+        if device.is_online() || device.socket > 1 {
+            continue;
+        }
+        let early = device.log.message_ids().next().unwrap().to_owned();
+        // The last step has only brought bytes to the device.
+        let [unread, read] = [steps - 1, steps].map(|steps| {
+            let mut world = placed(balcony, Topology::Together, seed);
+            world.run(steps);
+            world.fault(death(machine, 0));
+            world.settle();
+            world.devices[machine]
+                .log
+                .message_ids()
+                .filter(|id| *id == early)
+                .count()
+        });
+        assert_eq!([unread, read], [1, 2], "seed {seed}");
+        repeated += 1;
+    }
+    assert!(repeated > 0);
 }
 
 #[test]

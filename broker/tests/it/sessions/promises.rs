@@ -70,13 +70,12 @@ pub(crate) fn check(mut world: World, leniency: Leniency, what: &dyn std::fmt::D
     assert!(broken.is_empty(), "{what:?}: {broken:#?}\n{}", world.situation());
 }
 
-/// A device that has not been told how to resume binds again after a failure, and may then get a message again.
-pub(crate) fn until_enabled(world: &World) -> Leniency {
-    Leniency {
-        sessions_die: world.devices.iter().any(|it| !it.is_online() && it.socket <= 1),
-        two_may_die: false,
-    }
-}
+/// A device that has not been told how to resume binds again after a failure, and gets again what it could not confirm.
+pub(crate) const BEFORE_ENABLED: Leniency = Leniency {
+    sessions_die: false,
+    two_may_die: false,
+    before_enabled: true,
+};
 
 /// As [`check`], and no resumption has failed.
 pub(crate) fn check_resumed(mut world: World, leniency: Leniency, what: &dyn std::fmt::Debug) {
@@ -213,7 +212,7 @@ fn a_node_with_edge_and_core_dies_at_every_step() {
         for step in 0..steps_of(balcony, Topology::Together, 5) {
             let mut world = balcony(Topology::Together, 5);
             world.run(step);
-            let leniency = until_enabled(&world);
+            let leniency = BEFORE_ENABLED;
             world.fault(fault);
             check_resumed(world, leniency, &(step, fault));
         }
@@ -261,6 +260,7 @@ fn a_shard_starts_over_and_an_edge_dies_at_every_step() {
     let leniency = Leniency {
         sessions_die: true,
         two_may_die: false,
+        before_enabled: false,
     };
     let all = [(0, 0), (0, 1), (1, 0), (1, 1), (2, 0), (2, 1)].map(|(shard, edge)| (8, shard, edge));
     // In the other one Juliet's socket is lost, too, and that is not committed.
@@ -286,6 +286,7 @@ fn a_leader_is_deposed_and_an_edge_dies_at_every_step() {
     let leniency = Leniency {
         sessions_die: true,
         two_may_die: false,
+        before_enabled: false,
     };
     for (shard, edge) in [(0, 0), (0, 1), (1, 0), (1, 1), (2, 0), (2, 1)] {
         for (seed, keep_batches) in [(8, false), (10, true)] {
@@ -440,6 +441,7 @@ fn storm(topology: Topology, seed: u64) {
     let leniency = Leniency {
         sessions_die: true,
         two_may_die: true,
+        before_enabled: false,
     };
     check(world, leniency, &(topology, seed));
 }
