@@ -19,7 +19,8 @@ use heronry_broker_engine::link::Forward;
 use heronry_broker_engine::link::address::NodeAddress;
 use heronry_broker_engine::rows::for_each_row;
 use heronry_rows::{Key, Rows};
-use heronry_xmpp::stanza::{Stanza, StanzaError};
+use heronry_xmpp::stanza::{IqType, Kind, Stanza, StanzaError};
+use heronry_xmpp::xep::pubsub::NS_OWNER;
 
 /// A node whose subscriptions have not all been checked.
 #[derive(Debug, Default)]
@@ -63,6 +64,7 @@ impl PubsubService<'_> {
         address: &NodeAddress,
         (receipt, request): (Receipt, &Stanza),
         replies: Vec<Arc<Stanza>>,
+        io: &Io<'_>,
     ) {
         let late = || {
             Effect::Answer(
@@ -71,8 +73,13 @@ impl PubsubService<'_> {
             )
         };
         let excludes = |effect: &Effect| matches!(effect, Effect::Durable { effect, .. } if effect.changes_rights());
+        let may_revoke = request.is_payload("pubsub", NS_OWNER) && request.kind == Kind::Iq(IqType::Set);
         match self.pubsub.closing.get_mut(address) {
             Some(closing) => closing.answers.push((Effect::Answer(receipt, replies), late())),
+            None if may_revoke && self.engine.has_open_revocations(transaction, io) => {
+                self.engine
+                    .answer_after_open_revocations(transaction, Effect::Answer(receipt, replies), late());
+            }
             None if transaction.effects.iter().any(excludes) => {
                 self.engine
                     .answer_after_revocation(transaction, Effect::Answer(receipt, replies), late());

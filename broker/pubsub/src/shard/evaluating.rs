@@ -125,7 +125,7 @@ impl PubsubService<'_> {
                 .engine
                 .executed(address.evaluator(), forward.session, forward.frame, io)
         {
-            transaction.answer(receipt, replies);
+            self.answer_of_node(&mut transaction, &address, (receipt, &forward.stanza), replies, io);
             return self.engine.finish(transaction, io);
         }
         let stanza = Arc::clone(&forward.stanza);
@@ -190,7 +190,7 @@ impl PubsubService<'_> {
             self.engine
                 .note_executed(&mut transaction, address.evaluator(), forward.id(), &replies, io);
         }
-        self.answer_of_node(&mut transaction, &address, (receipt, &stanza), replies);
+        self.answer_of_node(&mut transaction, &address, (receipt, &stanza), replies, io);
         self.engine.finish(transaction, io);
     }
 

@@ -49,6 +49,7 @@ impl PubsubService<'_> {
             address,
             (evicting.receipt, &evicting.request.stanza),
             evicting.replies,
+            io,
         );
         self.engine.finish(transaction, io);
     }

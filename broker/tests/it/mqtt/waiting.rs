@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::sessions::repeats::command;
+use heronry_broker::shard::{Administer, Administered};
 use heronry_broker::testkit::Fault;
 use heronry_mqtt::{RetainHandling, Unsubscribe};
 
@@ -130,4 +131,22 @@ fn a_removal_that_a_silent_shard_has_not_confirmed_is_no_success() {
         let heard = world.stanzas_of(user);
         assert!(heard.contains("recipient-unavailable"), "{request}: {heard}");
     }
+}
+
+#[test]
+fn a_repeated_removal_does_not_say_that_the_account_is_gone_while_a_silent_shard_has_its_clients() {
+    let mut world = world_of(Topology::Apart, 1);
+    let (account, home) = (desk("bob").bare(), world.shard_of(&desk("bob").bare()));
+    world.fleet("t");
+    let remove = |world: &mut World| {
+        world.administer(home, Administer::Delete(account.clone()));
+        wait(world, OVERDUE);
+        world.administered.pop().unwrap()
+    };
+    world.stall(Stall::Shard((home + 1) % 3));
+    for _ in 0..2 {
+        assert_eq!(remove(&mut world), Administered::Unavailable);
+    }
+    world.go_on();
+    assert_eq!(remove(&mut world), Administered::Unknown);
 }

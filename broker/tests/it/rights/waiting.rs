@@ -382,6 +382,47 @@ fn the_answer_waits_for_the_shard_of_the_reader() {
 }
 
 #[test]
+fn a_repeated_affiliation_is_no_success_while_the_shard_of_the_reader_lacks_the_first() {
+    let probe = world();
+    let [owners, readers] = ["bob", "dan"].map(|user| probe.shard_of(&desk(user).bare()));
+    let topic = probe.topic_of_each_shard()[owners].clone();
+    let outcast = affiliation(&topic, "dan", "outcast");
+    // Whether an attempt succeeds, and whether it gets an error.
+    let attempt = |world: &mut World, fails: bool| {
+        let mut heard = world.pubsub("bob", "owner", &outcast);
+        if fails {
+            world.fault(Fault::Leader {
+                shard: owners,
+                keep_messages: true,
+                keep_batches: true,
+            });
+        }
+        (0..28).for_each(|_| world.sleep(1));
+        heard += &world.stanzas_of("bob");
+        [DONE, "<recipient-unavailable"].map(|it| heard.contains(it))
+    };
+    for fails in [[false, false], [true, false], [false, true]] {
+        let mut world = with_backlog(&[&topic], |_| ());
+        world.stall(Stall::Shard(readers));
+        assert_eq!(fails.map(|it| attempt(&mut world, it)), [[false, true]; 2], "{fails:?}");
+        world.go_on();
+        assert_eq!(attempt(&mut world, false), [true, false]);
+    }
+}
+
+#[test]
+fn a_revocation_that_waits_for_a_silent_shard_holds_up_no_other_entity() {
+    let probe = world();
+    let [owners, readers] = ["bob", "dan"].map(|user| probe.shard_of(&desk(user).bare()));
+    let topic = probe.topic_of_each_shard()[owners].clone();
+    let mut world = with_backlog(&[&topic], |_| ());
+    world.stall(Stall::Shard(readers));
+    assert_eq!(world.pubsub("bob", "owner", &affiliation(&topic, "dan", "outcast")), "");
+    let roster = "<iq type='set' id='r'><query xmlns='jabber:iq:roster'><item jid='eve@example.org'/></query></iq>";
+    assert!(world.stanza("bob", roster).contains(DONE));
+}
+
+#[test]
 fn the_oldest_exclusions_make_room() {
     // Room for those of one topic.
     let limit = |world: &mut World| world.configure(|config| config.limits.pubsub.exclusions_bytes_max = 300);

@@ -375,6 +375,40 @@ fn an_unsubscribed_that_a_silent_shard_has_not_confirmed_gets_an_error() {
     assert!(heard.contains("<recipient-unavailable"), "{heard}");
 }
 
+#[test]
+fn a_repeated_revocation_is_no_success_while_a_silent_shard_lacks_the_first() {
+    let set = |item: &str| format!("<iq type='set' id='1'><query xmlns='jabber:iq:roster'>{item}</query></iq>");
+    let requests = [
+        set("<item jid='zoe@example.org'/>"),
+        set("<item jid='zoe@example.org' subscription='remove'/>"),
+        "<presence type='unsubscribed' to='zoe@example.org'/>".to_owned(),
+    ];
+    for (request, changes_leader) in requests.iter().flat_map(|it| [(it, false), (it, true)]) {
+        let mut world = Stand::new(Topology::Apart, 1).world;
+        let is_refused = |world: &mut World| {
+            let mut heard = world.stanza("owner", request);
+            (0..28).for_each(|_| world.sleep(1));
+            heard += &world.stanzas_of("owner");
+            heard.contains("<recipient-unavailable")
+        };
+        let home = world.shard_of(&full(OWNER).bare());
+        for shard in (0..3).filter(|shard| *shard != home) {
+            world.stall(Stall::Shard(shard));
+        }
+        assert!(is_refused(&mut world), "{request}");
+        if changes_leader {
+            world.fault(Fault::Leader {
+                shard: home,
+                keep_messages: true,
+                keep_batches: true,
+            });
+        }
+        assert!(is_refused(&mut world), "{request}, {changes_leader}");
+        world.go_on();
+        assert!(!is_refused(&mut world), "{request}, {changes_leader}");
+    }
+}
+
 /// More are subscribed than are looked at at once, and the owner does not wait for an answer before it publishes.
 #[test]
 fn a_node_with_many_subscribers_is_closed_before_anything_else_happens_to_it() {

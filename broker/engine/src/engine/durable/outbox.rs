@@ -1,5 +1,6 @@
 //! Outbox of durable effects: the effects that this shard sends, kept until they are acknowledged.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +22,9 @@ use heronry_xmpp::stanza::Stanza;
 
 /// Rows of the outbox that are read at once.
 const OUTBOX_ROWS: usize = 256;
+
+/// Rows of each outbox that one request searches for revocations.
+const SEARCHED_ROWS: u64 = 64;
 
 /// Rows that are read at once to be sent.
 const RESENT_ROWS: usize = 16;
@@ -119,6 +123,9 @@ impl Engine {
         io: &mut Io<'_>,
     ) {
         let number = self.last_durable(to, io) + 1;
+        if effect.changes_rights() {
+            self.note_revocation(transaction, to, number);
+        }
         let is_delivery = matches!(&effect, Durable::Mqtt(effect) if effect.delivery().is_some());
         let outbox = &mut self.peers.entry(to).outbox;
         outbox.last = Some(number);
@@ -162,6 +169,28 @@ impl Engine {
     /// Whether that shard has acknowledged the effects up to `number`.
     pub fn has_done(&self, to: ShardId, number: u64) -> bool {
         self.peers.known.get(&to).map_or(0, |peer| peer.outbox.done) >= number
+    }
+
+    /// Searches a page of the effects for a shard that are not done, from `last` backwards, for one about rights. Breaks with
+    /// its number, or continues with the last number that it has not searched.
+    pub(in super::super) fn search_revocation(
+        &self,
+        to: ShardId,
+        last: u64,
+        io: &Io<'_>,
+    ) -> ControlFlow<Option<u64>, u64> {
+        let done = self.peers.known.get(&to).map_or(0, |peer| peer.outbox.done);
+        let (count, slot) = (last.saturating_sub(done).min(SEARCHED_ROWS), self.own_slot());
+        if count == 0 {
+            return ControlFlow::Break(None);
+        }
+        let from = outbox_key(slot, to, last - count + 1);
+        let rows = self.scan_or_log(&outbox_prefix(slot, to), &from, count as usize, io);
+        let is_about_rights = |row: &Bytes| Durable::decode(row.clone()).is_some_and(|it| it.changes_rights());
+        match rows.iter().rfind(|(_, row)| is_about_rights(row)) {
+            None if last - count > done => ControlFlow::Continue(last - count),
+            found => ControlFlow::Break(found.map(|(key, _)| number_of(key))),
+        }
     }
 
     /// The number of the last effect for that shard: that of the newest row, or the noted number if the row is removed.
@@ -315,6 +344,9 @@ impl<H: Hooks> Router<'_, H> {
                 None => last_number(io.rows, &outbox_last_key(self.engine.own_slot(), shard)),
             };
             let last = self.engine.last_durable(shard, io);
+            if done < last {
+                self.engine.revocations.inherit(shard, last);
+            }
             let peer = self.engine.peers.entry(shard);
             (peer.outbox.done, peer.outbox.removed) = (done, done);
             peer.outbox.repeats = (last, Term::default());

@@ -4,12 +4,16 @@
 //! behind, and a client may publish there as soon as it learns that a contact has lost access. So the answer is held
 //! until the node has the revocation. Likewise, a new password or a removal is answered when all shards have ended the
 //! MQTT clients of the account, and a change of a thing's [owner](crate::engine::shared::owners) when all shards have it.
+//!
+//! A client repeats a request that has timed out. The repeat changes nothing, so it waits for the *open* revocations of its
+//! entity: those that some shard has not confirmed.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::commits::transaction::Effect;
+use crate::engine::commits::transaction::{Effect, Entity};
 use crate::engine::session::Receipt;
 use crate::engine::{Engine, Hooks, Io, RefusalReason, Router, Transaction};
 use crate::link::{Durable, ShardId};
@@ -23,7 +27,14 @@ pub(crate) struct Revocations {
     queries: VecDeque<Query>,
     /// Until this time, any shard may have made a query that is not in `queries`, for example to a former leader.
     inherited_until: Duration,
+    /// The last effects about rights of each entity, for each shard. Full: further ones are kept under [`ANY_ENTITY`].
+    open: BTreeMap<Box<str>, BTreeMap<ShardId, u64>>,
+    /// The effects of former leaders up to these numbers have not been searched for revocations.
+    unsearched: BTreeMap<ShardId, u64>,
 }
+
+/// The name for revocations whose entity is not known.
+const ANY_ENTITY: &str = "";
 
 #[derive(Debug)]
 struct Waiting {
@@ -51,6 +62,16 @@ impl Revocations {
     /// Begins a term: all shards count as having queried until `until`.
     pub(crate) fn begin(&mut self, until: Duration) {
         self.inherited_until = until;
+    }
+
+    /// Former leaders have left effects for a shard, up to this number.
+    pub(crate) fn inherit(&mut self, to: ShardId, last: u64) {
+        self.unsearched.insert(to, last);
+    }
+
+    fn note(&mut self, entity: &str, to: ShardId, number: u64) {
+        let last = self.open.entry(entity.into()).or_default().entry(to).or_default();
+        *last = number.max(*last);
     }
 
     /// Shards wait for longer than usual, and so may use the replies of a former leader for another `time`.
@@ -117,6 +138,46 @@ impl Engine {
             _ => None,
         });
         let after: BTreeMap<ShardId, u64> = revocations.collect();
+        transaction.cause(Effect::AfterEffects(after, Box::new((answer, late))));
+    }
+
+    /// Notes a transaction's durable effect about rights.
+    #[cold]
+    pub(crate) fn note_revocation(&mut self, transaction: &Transaction, to: ShardId, number: u64) {
+        let has_room = self.revocations.open.len() < self.config.limits.forwards_max;
+        let entity = transaction.entity.as_ref().filter(|_| has_room);
+        self.revocations
+            .note(entity.map_or(ANY_ENTITY, Entity::name), to, number);
+    }
+
+    /// Whether a shard may lack a revocation of the transaction's entity, also one from an earlier transaction.
+    pub fn has_open_revocations(&mut self, transaction: &Transaction, io: &Io<'_>) -> bool {
+        for (to, last) in std::mem::take(&mut self.revocations.unsearched) {
+            match self.search_revocation(to, last, io) {
+                ControlFlow::Break(Some(number)) => self.revocations.note(ANY_ENTITY, to, number),
+                ControlFlow::Break(None) => {}
+                ControlFlow::Continue(rest) => self.revocations.inherit(to, rest),
+            }
+        }
+        !self.open_revocations(transaction).is_empty()
+    }
+
+    fn open_revocations(&self, transaction: &Transaction) -> BTreeMap<ShardId, u64> {
+        let Revocations { open, unsearched, .. } = &self.revocations;
+        let names = transaction.entity.iter().map(Entity::name).chain([ANY_ENTITY]);
+        let mut after = BTreeMap::new();
+        for (to, number) in names.filter_map(|name| open.get(name)).flatten().chain(unsearched) {
+            if !self.has_done(*to, *number) {
+                let last: &mut u64 = after.entry(*to).or_default();
+                *last = (*last).max(*number);
+            }
+        }
+        after
+    }
+
+    /// Holds an answer until the entity [has no open revocation](Self::has_open_revocations) of those so far.
+    pub fn answer_after_open_revocations(&self, transaction: &mut Transaction, answer: Effect, late: Effect) {
+        let after = self.open_revocations(transaction);
         transaction.cause(Effect::AfterEffects(after, Box::new((answer, late))));
     }
 
@@ -190,6 +251,9 @@ impl<H: Hooks> Router<'_, H> {
     pub(crate) fn expire_held_answers(&mut self, io: &mut Io<'_>) {
         let oldest = io.elapsed.saturating_sub(self.engine.forward_timeout());
         let engine = &mut *self.engine;
+        let mut open = std::mem::take(&mut engine.revocations.open);
+        open.retain(|_, last| last.iter().any(|(to, number)| !engine.has_done(*to, *number)));
+        engine.revocations.open = open;
         let mut at = 0;
         while let Some(waiting) = engine.revocations.waiting.get(at).filter(|it| it.since < oldest) {
             if waiting.after.keys().all(|shard| engine.makes_progress(*shard)) {

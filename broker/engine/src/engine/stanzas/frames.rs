@@ -14,7 +14,7 @@ use crate::feature::{self, Consequence, Target};
 use crate::link::{Forward, Origin, SessionId, ShardId};
 use heronry_rows::Write;
 use heronry_xmpp::jid::{BareJid, FullJid, Jid};
-use heronry_xmpp::stanza::{Kind, PresenceType, Stanza, StanzaError};
+use heronry_xmpp::stanza::{IqType, Kind, PresenceType, Stanza, StanzaError};
 use heronry_xmpp::stream::StreamError;
 
 /// The handler of a stanza (RFC 6120 §10).
@@ -236,11 +236,14 @@ impl<H: Hooks> Router<'_, H> {
             self.engine
                 .note_executed(&mut transaction, &account, frame_id, noted, io);
         }
-        if self.nodes().lose_access(&account, &consequences, io) {
+        let may_revoke = stanza.kind == Kind::Iq(IqType::Set) && roster::is_request(stanza);
+        let is_open = may_revoke && self.engine.has_open_revocations(&transaction, io);
+        if is_open || self.nodes().lose_access(&account, &consequences, io) {
             self.carry_out(&mut transaction, &account, Some(index), consequences, io);
             let answer = Effect::Answer(receipt, vec![reply]);
             let late = revocation_timed_out(receipt, stanza);
-            self.engine.answer_after_revocation(&mut transaction, answer, late);
+            self.engine
+                .answer_after_open_revocations(&mut transaction, answer, late);
             return self.finish(transaction, io);
         }
         replies.push(reply);

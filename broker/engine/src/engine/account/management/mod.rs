@@ -357,8 +357,10 @@ impl<H: Hooks> Router<'_, H> {
                 let mut transaction = request.account().map_or_else(Transaction::of_shard, Transaction::of);
                 let ended = request.ends_clients();
                 let is_spread = ended.is_some_and(|(account, _)| self.is_spread(&account, io));
+                let is_removal = matches!(request, Administer::Delete(_));
                 let result = self.administer_account(&mut transaction, request, io);
-                if is_spread {
+                // A missing account may have been removed by an earlier try, of which other shards have not heard yet.
+                if is_spread || (is_removal && result == Administered::Unknown) {
                     return self.answer_operator(transaction, ticket, result, true, io);
                 }
                 let late = Effect::Administered(ticket, Administered::Unavailable);

@@ -64,10 +64,12 @@ impl<H: Hooks> Router<'_, H> {
                     transaction.writes = writes;
                     self.engine.note_executed(&mut transaction, &account, sent, &[], io);
                 }
-                let waits = self.nodes().lose_access(&account, &consequences, io);
+                let is_open = verb == Verb::Unsubscribed && self.engine.has_open_revocations(&transaction, io);
+                let waits = is_open || self.nodes().lose_access(&account, &consequences, io);
                 self.carry_out(&mut transaction, &account, Some(index), consequences, io);
                 if waits {
-                    self.engine.answer_after_revocation(&mut transaction, done(), late());
+                    self.engine
+                        .answer_after_open_revocations(&mut transaction, done(), late());
                 } else {
                     transaction.cause(Effect::Done(id, frame));
                 }
