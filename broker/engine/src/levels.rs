@@ -305,3 +305,6 @@ pub const UNIQUE_LABELS: u32 = 30;
 pub const MIGRATIONS: u32 = 31;
 /// After a failover, idle connections stay silent until they act or their leader asks for them.
 pub const LAZY_ATTACHMENT: u32 = 31;
+
+/// Rows with the packet identifiers of a consumer's records in flight to a persistent session.
+pub const RECORD_IDS: u32 = 31;

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use super::records::Records;
-use heronry_broker_engine::link::mqtt::{Delivery, Origin};
+use heronry_broker_engine::link::mqtt::{Delivery, Origin, queue};
 
 /// What a delivery waits for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -189,9 +189,11 @@ impl Deliveries {
         self.open.get_or_insert_default().records.get_or_insert_default()
     }
 
-    /// Whether deliveries of a former leader are in flight.
-    pub(super) fn has_orphans(&self) -> bool {
-        self.open.as_deref().is_some_and(Open::has_orphans)
+    /// Whether records have to wait: for orphans, or for a delivery of an older version with one of their identifiers.
+    pub(super) fn holds_back_records(&self, batch: &queue::Records) -> bool {
+        let is_in_way = |known: &InFlight| batch.packet_ids.contains(&known.id.into());
+        let open = self.open.as_deref();
+        open.is_some_and(|open| open.has_orphans() || open.in_flight.iter().any(is_in_way))
     }
 
     /// The first packet identifier after this one that is not in flight.

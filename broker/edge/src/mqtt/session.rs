@@ -437,20 +437,25 @@ impl Session {
 
     /// Writes records of a consumer. None is dropped, also with QoS 0.
     fn deliver_records(&mut self, batch: queue::Records, cx: &mut Context<'_, '_>) {
-        if self.deliveries.has_orphans() || !self.deliveries.begin_records().held.is_empty() {
+        if self.deliveries.holds_back_records(&batch) || !self.deliveries.begin_records().held.is_empty() {
             return self.deliveries.begin_records().held.push(batch);
         }
         self.deliveries.begin_records().shard_lives(cx.io.elapsed);
         let mut id = if batch.has_qos { batch.last_id as u16 } else { 0 };
+        let mut packet_ids = batch.packet_ids.into_iter();
         for handed in batch.records {
             let receipt = Receipt {
                 consumer: batch.consumer,
                 at: handed.record.at,
                 part: handed.record.part,
                 reason: None,
+                packet_id: packet_ids.next().unwrap_or_default(),
             };
             if batch.has_qos {
-                id = self.deliveries.free_id_after(id);
+                // Only a record from before feature level 31 can be in the way.
+                id = self
+                    .deliveries
+                    .free_id_after((receipt.packet_id as u16).checked_sub(1).unwrap_or(id));
             }
             let is_written = self.write_publish(records::publish(handed, id, batch.identifier, cx.writer.version), cx);
             let records = self.deliveries.begin_records();

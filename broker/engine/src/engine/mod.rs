@@ -517,6 +517,11 @@ impl Engine {
         self.clock
     }
 
+    /// A time that no stamp so far is later than, and all further ones are.
+    pub fn last_stamp(&self, io: &Io<'_>) -> u64 {
+        self.clock.max(io.now.0.saturating_sub(1))
+    }
+
     /// All further stamps are later than this one.
     pub fn advance_clock(&mut self, stamp: u64) {
         self.clock = self.clock.max(stamp);

@@ -250,7 +250,8 @@ pub enum Table {
     MqttFilterLabel = 165,
     /// (client, position): a delivery with QoS 1 or 2 that is not complete. Written by the account and by the shard.
     MqttQueue = 112,
-    /// (client, packet identifier): a message with QoS 2 that the client has not released. Written by the account.
+    /// (client, packet identifier): a message with QoS 2 that the client has not released. Shorter keys have what has crossed a
+    /// bridge, and the packet identifiers of records in flight. Written by the account.
     MqttReceived = 113,
     /// (service, filter, shard or member): where subscribers to topics of this shard are. Written by the shard.
     MqttRoute = 114,

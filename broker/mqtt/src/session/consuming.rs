@@ -7,12 +7,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{FrameRef, State};
+use super::packet_ids::counted_after;
+use super::record_ids::RecordIds;
+use super::{FrameRef, State, transaction_of};
 use crate::MqttService;
 use crate::rows::session_key;
 use heronry_broker_engine::devices::Incident;
-use heronry_broker_engine::engine::Io;
 use heronry_broker_engine::engine::rights::Party;
+use heronry_broker_engine::engine::{Io, Transaction};
+use heronry_broker_engine::levels;
 use heronry_broker_engine::link::mqtt::queue::{PREFIX, Receipts, Records};
 use heronry_broker_engine::link::mqtt::{Notice, Options};
 use heronry_broker_engine::link::streams::{
@@ -43,7 +46,8 @@ pub(super) struct Consuming {
     pub(super) tried_at: Option<(u64, u64)>,
     /// The sentence for the SUBACK that a client gets next.
     pub(super) refusals: BTreeMap<Box<str>, String>,
-    /// Some clients acknowledge on their next connection what they got on the last. That must not meet another record.
+    /// Some clients acknowledge on their next connection what they got on the last. That must not meet another record, also
+    /// without [`RecordIds`].
     last_ids: BTreeMap<Box<str>, u16>,
 }
 
@@ -61,6 +65,8 @@ struct Connection {
     in_flight: BTreeMap<u64, u32>,
     /// Consumers that were removed under it. Only a new SUBSCRIBE or connection makes them again.
     removed: Vec<ConsumerName>,
+    /// `None` unless its session is persistent.
+    ids: Option<RecordIds>,
 }
 
 #[derive(Debug)]
@@ -228,6 +234,8 @@ impl MqttService<'_> {
                     named => named,
                 },
                 queue_window: row.window,
+                ids: (row.expiry > 0 && self.engine.feature_level() >= levels::RECORD_IDS)
+                    .then(|| RecordIds::of(self.engine, name, io)),
                 ..Connection::default()
             }
         })
@@ -276,12 +284,15 @@ impl MqttService<'_> {
     }
 
     /// A connection ends, and other members get its records.
-    pub(super) fn leave_queues(&mut self, name: &str, has_crashed: bool) {
+    pub(super) fn leave_queues(&mut self, transaction: &mut Transaction, name: &str, has_crashed: bool) {
         let sessions = &mut self.mqtt.sessions;
         sessions.consuming.refusals.remove(name);
         let Some(connection) = sessions.consuming.connections.remove(name) else {
             return;
         };
+        if let Some(mut ids) = connection.ids {
+            ids.write(self.engine, transaction, name);
+        }
         if sessions.consuming.last_ids.len() >= LAST_IDS_MAX {
             sessions.consuming.last_ids.pop_first();
         }
@@ -370,15 +381,29 @@ impl MqttService<'_> {
         );
         *connection.in_flight.entry(consumer).or_default() += count;
         client.window = connection.window_left();
-        let records = Records {
+        let mut records = Records {
             consumer,
             records,
             has_qos: options.qos > 0,
             identifier: options.identifier,
             last_id: client.last_id.into(),
+            packet_ids: Vec::new(),
         };
-        client.last_id = super::packet_ids::counted_after(client.last_id, count);
-        self.engine.defer(client.notice(Notice::Records(records)));
+        let Some(ids) = connection.ids.as_mut() else {
+            client.last_id = counted_after(client.last_id, count);
+            self.engine.defer(client.notice(Notice::Records(records)));
+            return Some(());
+        };
+        for handed in records.records.iter_mut().filter(|_| options.qos > 0) {
+            let (id, is_repeat) = ids.assign((consumer, handed.record.id()));
+            handed.is_repeat |= is_repeat;
+            records.packet_ids.push(id.into());
+        }
+        let mut transaction = transaction_of(name);
+        ids.write(self.engine, &mut transaction, name);
+        client.has_received = true;
+        transaction.cause(client.notice(Notice::Records(records)));
+        self.engine.finish(transaction, io);
         Some(())
     }
 
@@ -440,6 +465,9 @@ impl MqttService<'_> {
         {
             let (consumer, (outcome, reason)) = (alike[0].consumer, alike[0].outcome());
             let connection = self.consuming_connection(name, io);
+            if let Some(ids) = &mut connection.ids {
+                alike.iter().for_each(|receipt| ids.note(receipt));
+            }
             let in_flight = connection.in_flight.remove(&consumer).unwrap_or_default();
             let in_flight = match outcome {
                 Outcome::Progress => in_flight + alike.len() as u32,

@@ -370,7 +370,7 @@ impl MqttService<'_> {
         if let Some(expiry) = wish.session_expiry.filter(|_| row.expiry > 0) {
             row.expiry = expiry.min(self.engine.config().limits.mqtt.session_expiry_max);
         }
-        self.leave_queues(name, ending.why == "lost" && !wish.is_outage);
+        self.leave_queues(&mut transaction, name, ending.why == "lost" && !wish.is_outage);
         let is_over = row.expiry == 0 && self.empty_session(name, io);
         if row.expiry > 0 {
             self.update_shared_routes(name, false, io);

@@ -40,6 +40,7 @@ mod packet_ids;
 pub(crate) mod payloads;
 mod profiles;
 mod queue;
+mod record_ids;
 mod relayed;
 mod requests;
 mod resent;

@@ -1,11 +1,14 @@
 //! Packet identifiers and the DUP flag of deliveries (§4.4, `docs/decisions/0034-path-of-a-publish.md`).
 //!
-//! The lower half of the identifiers is counted for each session, and kept in the keys of its queue. A delivery that is
-//! sent [without a row](super::rowless) has a *lasting* identifier of the upper half instead. That follows from its number
-//! in the sending shard's outbox, so every leader finds the same one.
+//! The lower half of the identifiers is counted for each session, and kept in the keys of its queue. Its last quarter is
+//! left to [records](super::record_ids). A delivery that is sent [without a row](super::rowless) has a *lasting*
+//! identifier of the upper half instead. That follows from its number in the sending shard's outbox, so every leader finds
+//! the same one.
 //!
 //! Each sending shard has a *lane* of that half. So two deliveries with one identifier are from one outbox, whose order
 //! every leader keeps, and the later one waits until the earlier one is acknowledged.
+
+use std::ops::Range;
 
 use super::Client;
 use crate::rows::Position;
@@ -18,13 +21,16 @@ use heronry_broker_engine::tables::mqtt::QueueRow;
 /// The first lasting identifier, and how many there are.
 const LASTING: u32 = 1 << 15;
 
+/// The identifiers of records for a persistent session: two windows of them.
+pub(super) const OF_RECORDS: Range<u16> = 3 << 13..1 << 15;
+
 /// In a narrower lane, deliveries would often wait for each other. Only sessions that fail together with their leader
 /// use such a lane.
 const LANE_MIN: u32 = 256;
 
 /// The counted identifier that comes so many places, at least one, after `last`.
 pub(super) fn counted_after(last: u16, places: u32) -> u16 {
-    ((u32::from(last) + places - 1) % (LASTING - 1) + 1) as u16
+    ((u32::from(last) + places - 1) % u32::from(OF_RECORDS.start - 1) + 1) as u16
 }
 
 fn lane_width(engine: &Engine) -> u32 {

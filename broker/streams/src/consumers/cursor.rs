@@ -35,6 +35,8 @@ pub(super) struct Cursor {
     pub(super) ahead: BTreeMap<u64, Option<Holder>>,
     /// No former leader has given out a later record.
     pub(super) inherited: u64,
+    /// When this leader's term began. A former leader has given out no later record either.
+    pub(super) began: u64,
     /// Records that are to become dead letters. Nothing is given out before they have.
     pub(super) given_up: Vec<Rejected>,
     pub(super) counts: Counts,
@@ -106,6 +108,7 @@ impl Cursor {
             ledger,
             ahead: row::from_steps(&row.done).map(|at| (at, None)).collect(),
             inherited: part.head.at,
+            began: 0,
             given_up: Vec::new(),
             counts: row.counts,
             seats: Seats::default(),
@@ -299,7 +302,7 @@ impl Cursor {
         let entry = Entry {
             publisher: row::digest(&record.publisher),
             tries: 0,
-            is_repeat: false,
+            is_repeat: mark.at <= self.inherited.min(self.began),
             barred: 0,
             place: Place::Due(None),
         };

@@ -56,6 +56,8 @@ pub(crate) struct Consumers {
     ticked: CursorId,
     /// When the [`GRACE`] of this term ends.
     grace_ends: Option<Duration>,
+    /// When this term began, in the time of records.
+    began: u64,
 }
 
 impl Consumers {
@@ -72,6 +74,7 @@ impl StreamsService<'_> {
         // No connection outlives the process of a lone node.
         let has_survivors = !self.engine.is_alone() || self.engine.term().round > 0;
         self.streams.consumers.grace_ends = has_survivors.then(|| io.elapsed + GRACE);
+        self.streams.consumers.began = self.engine.last_stamp(io);
     }
 
     /// A consumer has been made, changed, moved or removed in this shard's catalog, by this transaction. The stream and
@@ -130,12 +133,13 @@ impl StreamsService<'_> {
             if row.consumer != consumer.id && std::mem::take(&mut consumer.start.is_end) {
                 consumer.start.position = Position::before(consumer.id);
             }
-            let cursor = match row.consumer == consumer.id {
+            let mut cursor = match row.consumer == consumer.id {
                 true => Cursor::of_row(part, consumer, &row, paused_until),
                 false if part.ancestors.is_empty() => Cursor::new(part, consumer),
                 // A former leader may have given out records before it wrote a first row.
                 false => Cursor::of_row(part, consumer, &PositionRow::default(), paused_until),
             };
+            cursor.began = consumers.began;
             consumers.cursors.insert(id, cursor);
             consumers.busy.insert(id);
         }

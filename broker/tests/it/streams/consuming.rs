@@ -329,12 +329,8 @@ fn a_member_that_crashes_costs_only_its_oldest_record_a_try_and_a_take_over_none
     let first_ids = Vec::from_iter(world.clients[member].messages.iter().map(|publish| publish.id));
     assert_eq!(world.got(member), numbers(0..5));
     world.reconnect(member);
-    assert!(
-        world.clients[member]
-            .messages
-            .iter()
-            .all(|publish| !first_ids.contains(&publish.id))
-    );
+    let again = &world.clients[member].messages;
+    assert_eq!(Vec::from_iter(again.iter().map(|publish| publish.id)), first_ids);
     assert_eq!(world.got(member), numbers(0..5));
     world.leave_silently(member);
     world.reconnect(member);
@@ -343,6 +339,29 @@ fn a_member_that_crashes_costs_only_its_oldest_record_a_try_and_a_take_over_none
         world.dead_reasons(),
         ["t 0: given up after try 1: its member lost the connection"]
     );
+}
+
+#[test]
+fn a_late_acknowledgement_on_the_next_connection_meets_no_other_record() {
+    for expiry in [0, 100] {
+        let mut world = queue(|_| {});
+        world.fill("ann/p", 0..5);
+        let member = world.manual_member("bob/m", lasting(expiry));
+        let first = std::mem::take(&mut world.clients[member].messages);
+        world.leave_silently(member);
+        let other = world.subscriber("cy/m", QUEUE, 1);
+        assert_eq!(world.got(other), numbers(0..5));
+        world.leave_silently(other);
+        world.fill("ann/q", 5..10);
+        world.reconnect(member);
+        assert_eq!(world.subscribe(member, QUEUE, options(1)), Reason(1));
+        for publish in first {
+            world.mqtt_send(member, Packet::PubAck(Ack::new(publish.id)));
+        }
+        world.drain();
+        assert_eq!(world.got(member), numbers(5..10));
+        assert_eq!(world.consumed(|it| it.unacknowledged), 5);
+    }
 }
 
 #[test]

@@ -1,15 +1,17 @@
 //! Consumers while leaders, nodes and sockets die: nothing is lost, and a failover alone repeats nothing.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::consuming::{QUEUE, connect_with, world_with};
 use crate::mqtt::faults::{node_dies, take_steps};
-use crate::mqtt::{NOTHING, USERS, lasting, message, options};
+use crate::mqtt::{NOTHING, USERS, desk, lasting, message, options};
 use crate::operations::restored;
 use crate::world::World;
 use crate::xmpp::rooms::fault;
+use heronry_broker::shard::Administer;
+use heronry_broker::tables::Table;
 use heronry_broker::testkit::{Fault, Seed, Topology};
-use heronry_mqtt::{Connect, Property, Reason};
+use heronry_mqtt::{Connect, Property, Publish, Reason};
 
 const ROUNDS: usize = 8;
 
@@ -76,6 +78,147 @@ fn members_get_all_records_while_nodes_and_sockets_die() {
         let got: BTreeSet<_> = members.into_iter().flat_map(|member| world.got(member)).collect();
         assert_eq!(Vec::from_iter(got), sent, "seed {seed}");
         assert_eq!(world.consumed(|it| it.lag + it.dead_letters), 0, "seed {seed}");
+    }
+}
+
+/// Checks that each record has kept the packet identifier with which it came first, and has had DUP since (§4.4).
+fn assert_repeats_are_marked(messages: &[Publish], case: &str) {
+    let mut ids = BTreeMap::new();
+    for got in messages {
+        if let Some(id) = ids.insert((got.topic.as_str(), &got.payload), got.id) {
+            assert_eq!((got.id, got.dup), (id, true), "{case}: {got:?}");
+        }
+    }
+}
+
+#[test]
+fn unacknowledged_records_come_again_with_dup_and_to_their_session_with_their_identifiers() {
+    for seed in 0..36 {
+        let topology = [Topology::Together, Topology::Apart, Topology::Alone][seed as usize % 3];
+        let (mut world, mut draw) = (world_with(topology, seed, |_| {}), Seed::new(seed));
+        let is_persistent = seed % 4 > 0;
+        let member = world.manual_member("bob/m", lasting(if is_persistent { 1000 } else { 0 }));
+        let publishers = USERS.map(|user| world.client(&format!("{user}/p")));
+        for number in 0..80 {
+            world.publish(publishers[draw.below(6)], message("t", &number.to_string(), 1));
+            if number == 9 {
+                world.answer_all(member, Reason::SUCCESS);
+                world.sleep(1);
+            }
+        }
+        (0..5).for_each(|node| node_dies(&mut world, &mut draw, node));
+        world.calm();
+        assert_eq!(world.reconnect(member), is_persistent);
+        if !is_persistent {
+            assert_eq!(world.subscribe(member, QUEUE, options(1)), Reason(1));
+        }
+        world.calm();
+        let messages = &world.clients[member].messages;
+        assert_eq!(messages.len(), 140, "seed {seed}");
+        let (first, again) = messages.split_at(70);
+        assert!(first.iter().all(|got| !got.dup), "seed {seed}");
+        assert!(again.iter().all(|got| got.dup), "seed {seed}");
+        if is_persistent {
+            assert_repeats_are_marked(messages, &format!("seed {seed}"));
+        }
+
+        let publisher = world.client("ann/new");
+        world.publish(publisher, message("t", "new", 1));
+        let (new, open) = world.clients[member].messages[70..].split_last().unwrap();
+        assert!(!new.dup && open.iter().all(|got| got.id != new.id), "seed {seed}");
+    }
+}
+
+#[test]
+fn records_keep_their_identifiers_when_nodes_leaders_and_sockets_die_at_any_step() {
+    for seed in 0..30 {
+        let topology = [Topology::Together, Topology::Apart, Topology::Alone][seed as usize % 3];
+        let mut world = world_with(topology, seed, |_| {});
+        let member = world.manual_member("bob/m", lasting(1000));
+        assert_eq!(world.subscribe(member, "t/ann", options(1)), Reason(1));
+        // Its queue has the same messages under other topics.
+        assert_eq!(world.subscribe(member, &format!("{QUEUE}/#"), options(1)), Reason(1));
+        let sent = publish_through(&mut world, seed, |world, draw| match draw.below(5) {
+            0 => world.mqtt_cut(0),
+            node @ 1..4 => node_dies(world, draw, node - 1),
+            _ => world.fault(fault(draw)),
+        });
+        // New deliveries wait until those of a former leader are acknowledged.
+        world.leave_silently(member);
+        world.clients[member].is_stalled = false;
+        world.reconnect(member);
+        world.calm();
+        let messages = &world.clients[member].messages;
+        assert_repeats_are_marked(messages, &format!("seed {seed}"));
+        let distinct = BTreeSet::from_iter(messages.iter().map(|got| (got.topic.as_str(), &got.payload)));
+        assert_eq!(distinct.len(), sent.len() + ROUNDS, "seed {seed}");
+    }
+}
+
+/// A persistent member that is away, and the records that it has not acknowledged.
+fn absent_member() -> (World, usize, Vec<Publish>) {
+    let mut world = world_with(Topology::Apart, 1, |_| {});
+    let (member, publisher) = (world.manual_member("bob/m", lasting(1000)), world.client("ann/p"));
+    for number in 0..80 {
+        world.publish(publisher, message("t", &number.to_string(), 1));
+        if number == 69 {
+            world.answer_all(member, Reason::SUCCESS);
+        }
+    }
+    world.leave_silently(member);
+    world.calm();
+    assert_eq!(world.rows_in(Table::MqttReceived), 1);
+    let open = world.clients[member].messages.clone();
+    (world, member, open)
+}
+
+#[test]
+fn the_identifiers_of_records_outlast_a_split_and_a_restore() {
+    let (mut world, member, open) = absent_member();
+    let mut copy = restored::restore_into(
+        World::of_shards(Topology::Apart, 1, Vec::new(), 2),
+        &restored::rows(&world),
+    );
+    let same = copy.client_with("bob/m", lasting(1000));
+    copy.calm();
+    world.split(6);
+    world.calm();
+    assert!(world.reconnect(member));
+    world.calm();
+    for messages in [
+        world.clients[member].messages.clone(),
+        [open, copy.clients[same].messages.clone()].concat(),
+    ] {
+        assert_eq!(messages.len(), 20);
+        assert_repeats_are_marked(&messages, "");
+    }
+}
+
+#[test]
+fn the_identifiers_of_records_end_with_their_session_or_account() {
+    let ends: [fn(&mut World); 3] = [
+        |world| world.sleep(1001),
+        |world| {
+            _ = world.client_with(
+                "bob/m",
+                Connect {
+                    clean_start: true,
+                    ..lasting(1000)
+                },
+            )
+        },
+        |world| {
+            world.administer(
+                world.shard_of(&desk("bob").bare()),
+                Administer::Delete(desk("bob").bare()),
+            )
+        },
+    ];
+    for end in ends {
+        let (mut world, ..) = absent_member();
+        end(&mut world);
+        world.calm();
+        assert_eq!(world.rows_in(Table::MqttReceived), 0);
     }
 }
 

@@ -26,6 +26,9 @@ pub struct Records {
     /// Their packet identifiers follow this one, as far as they are free.
     #[prost(uint32, tag = "5")]
     pub last_id: u32,
+    /// Their packet identifiers instead, if the session keeps them. Not below feature level 31.
+    #[prost(uint32, repeated, tag = "6")]
+    pub packet_ids: Vec<u32>,
 }
 
 /// What has become of records that a client was sent.
@@ -51,6 +54,9 @@ pub struct Receipt {
     /// The reason code of its PUBACK, or *Packet too large*. `None` while the client has it.
     #[prost(uint32, optional, tag = "4")]
     pub reason: Option<u32>,
+    /// The one of [`Records::packet_ids`] that it was given; 0 if there were none.
+    #[prost(uint32, tag = "5")]
+    pub packet_id: u32,
 }
 
 impl Receipt {
