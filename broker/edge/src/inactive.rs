@@ -5,18 +5,26 @@
 //! To the shard they are on their way: it keeps them like everything that is not released, and its credit counts them.
 //! So what waits is bounded well below the credit, counting what was dropped for something newer: that is released only
 //! in its turn.
+//!
+//! The count of XEP-0198 leaves out what was dropped. If the edge died before the shard knew of that, a resumption would
+//! repeat as many stanzas. So the deliveries of a resumable session also wait here until the shard has confirmed a drop.
 
 use heronry_broker_engine::engine::account::chat_state;
 use heronry_broker_engine::link::Delivery;
 use heronry_xmpp::stanza::{Kind, PresenceType, Stanza};
 
-/// What waits for an inactive device.
+/// What waits for an inactive device, or for the shard's confirmation of a drop.
 #[derive(Debug, Default)]
 pub(super) struct Held {
     /// In the order they came.
     deliveries: Vec<Delivery>,
     /// Of all that came since something waits, also of what was dropped.
     bytes: usize,
+    pub(super) is_inactive: bool,
+    /// The last delivery that had come at the last drop, until the shard has confirmed that.
+    pub(super) unconfirmed: Option<u64>,
+    /// The deliveries wait for nothing else.
+    pub(super) is_due: bool,
 }
 
 impl Held {
@@ -33,6 +41,11 @@ impl Held {
         dropped
     }
 
+    /// Keeps a delivery that replaces no other.
+    pub(super) fn push(&mut self, delivery: Delivery) {
+        self.deliveries.push(delivery);
+    }
+
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -43,7 +56,7 @@ impl Held {
 
     /// Takes everything out, in order.
     pub(super) fn take(&mut self) -> Vec<Delivery> {
-        self.bytes = 0;
+        (self.bytes, self.is_due) = (0, false);
         std::mem::take(&mut self.deliveries)
     }
 }

@@ -506,6 +506,7 @@ impl Connection {
             (State::Negotiating(_), message) => self.answered(message, io),
             (State::Bound(bound), ToEdge::Close { error, .. }) => {
                 // The session is no longer this connection's: there is nothing to detach.
+                bound.confirmed(u64::MAX, io);
                 if !bound.is_mute() {
                     say_end(Some(&error), io);
                 }

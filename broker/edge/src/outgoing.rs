@@ -15,7 +15,7 @@ pub(super) struct Outgoing {
     /// The last delivery the shard may forget.
     released: u64,
     in_flight: LazyBox<InFlight>,
-    /// What came after that and waits: the device is inactive (XEP-0352).
+    /// What came after that and waits.
     held: Option<Box<Held>>,
     /// Bytes of the stream that are in the hands of the operating system.
     written: u64,
@@ -200,35 +200,68 @@ impl Outgoing {
         }
     }
 
-    /// XEP-0352: from now on deliveries may wait.
-    pub(super) fn become_inactive(&mut self) {
-        self.held.get_or_insert_default();
+    /// XEP-0352: whether deliveries may wait from now on.
+    pub(super) fn set_inactive(&mut self, is_inactive: bool) {
+        self.held.get_or_insert_default().is_inactive = is_inactive;
     }
 
     /// Whether deliveries may wait.
     pub(super) fn is_inactive(&self) -> bool {
-        self.held.is_some()
+        self.held.as_ref().is_some_and(|held| held.is_inactive)
     }
 
-    /// The device is active: returns what has waited, to be written at once.
-    pub(super) fn become_active(&mut self) -> Vec<Delivery> {
-        self.held.take().map_or_else(Vec::new, |mut held| held.take())
-    }
-
-    /// The delivery waits. Says how many bytes there are now.
-    pub(super) fn hold(&mut self, delivery: Delivery) -> usize {
+    /// The delivery waits. Says how many bytes there are now, and whether an older one is dropped.
+    pub(super) fn hold(&mut self, delivery: Delivery) -> (usize, bool) {
         let held = self.held.get_or_insert_default();
         let dropped = held.hold(delivery);
         let bytes = held.bytes();
         if let Some(seq) = dropped {
             self.void(seq);
         }
-        bytes
+        (bytes, dropped.is_some())
     }
 
-    /// Returns what has waited, to be written at once. The device is as inactive as before.
+    /// Nothing is written until the shard has confirmed what was dropped so far.
+    pub(super) fn await_confirmation(&mut self) {
+        self.held.get_or_insert_default().unconfirmed = Some(self.received);
+    }
+
+    /// Whether that is so.
+    pub(super) fn is_unconfirmed(&self) -> bool {
+        self.held.as_ref().is_some_and(|held| held.unconfirmed.is_some())
+    }
+
+    /// Whether deliveries wait for nothing but that confirmation.
+    pub(super) fn is_due(&self) -> bool {
+        self.held.as_ref().is_some_and(|held| held.is_due)
+    }
+
+    /// The delivery waits for that confirmation.
+    pub(super) fn postpone(&mut self, delivery: Delivery) {
+        let held = self.held.get_or_insert_default();
+        held.push(delivery);
+        held.is_due = true;
+    }
+
+    /// The shard knows what was dropped until this delivery came.
+    pub(super) fn confirmed(&mut self, received: u64) {
+        if let Some(held) = &mut self.held {
+            held.unconfirmed.take_if(|last| *last <= received);
+        }
+        self.held
+            .take_if(|held| !held.is_inactive && !held.is_due && held.unconfirmed.is_none());
+    }
+
+    /// Returns what has waited, to be written at once. While a drop is unconfirmed, that becomes due instead.
     pub(super) fn take_held(&mut self) -> Vec<Delivery> {
-        self.held.as_mut().map_or_else(Vec::new, |held| held.take())
+        let Some(held) = &mut self.held else { return Vec::new() };
+        if held.unconfirmed.is_some() {
+            held.is_due = true;
+            return Vec::new();
+        }
+        let deliveries = held.take();
+        self.held.take_if(|held| !held.is_inactive);
+        deliveries
     }
 
     fn held(&self) -> &[Delivery] {
@@ -279,7 +312,7 @@ impl Outgoing {
 
     /// Whether all that was written is released, and the shard has been told.
     pub(super) fn is_idle(&self) -> bool {
-        self.in_flight.queue.is_empty() && !self.has_news()
+        self.in_flight.queue.is_empty() && !self.has_news() && !self.is_unconfirmed()
     }
 
     /// Whether a sender may be waiting to hear that its stanza has come here.
@@ -364,7 +397,7 @@ mod tests {
     fn what_waits_is_not_released_and_what_was_dropped_is_voided() {
         let mut outgoing = Outgoing::after(0, None);
         comes(&mut outgoing, iq(1), false);
-        outgoing.become_inactive();
+        outgoing.set_inactive(true);
         comes(&mut outgoing, presence(2, "a@b/c"), true);
         comes(&mut outgoing, presence(3, "a@b/d"), true);
         comes(&mut outgoing, presence(4, "a@b/c"), true);
@@ -385,13 +418,14 @@ mod tests {
     #[test]
     fn nothing_sent_what_waits_first_is_where_release_ends() {
         let mut outgoing = Outgoing::after(7, None);
-        outgoing.become_inactive();
+        outgoing.set_inactive(true);
         comes(&mut outgoing, presence(8, "a@b/c"), true);
         outgoing.written(100);
         assert_eq!(outgoing.released(), 7);
         comes(&mut outgoing, presence(9, "a@b/c"), true);
         assert_eq!(outgoing.released(), 8, "8 was dropped");
-        assert_eq!(order(&outgoing.become_active()), [9]);
+        outgoing.set_inactive(false);
+        assert_eq!(order(&outgoing.take_held()), [9]);
         assert!(!outgoing.is_inactive());
     }
 
@@ -400,13 +434,14 @@ mod tests {
         let mut outgoing = Outgoing::after(0, None);
         outgoing.count_from_here();
         comes(&mut outgoing, iq(1), false);
-        outgoing.become_inactive();
+        outgoing.set_inactive(true);
         comes(&mut outgoing, presence(2, "a@b/c"), true);
         comes(&mut outgoing, presence(3, "a@b/c"), true);
         assert!(outgoing.acknowledge(Counter(2)).is_err(), "only one was sent");
         assert!(outgoing.acknowledge(Counter(1)).is_ok());
         assert_eq!((outgoing.released(), outgoing.acknowledged()), (2, 1));
-        for held in outgoing.become_active() {
+        outgoing.set_inactive(false);
+        for held in outgoing.take_held() {
             outgoing.sent(held, 3);
         }
         assert!(outgoing.acknowledge(Counter(2)).is_ok());

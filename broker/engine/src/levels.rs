@@ -308,3 +308,6 @@ pub const LAZY_ATTACHMENT: u32 = 31;
 
 /// Rows with the packet identifiers of a consumer's records in flight to a persistent session.
 pub const RECORD_IDS: u32 = 31;
+
+/// An edge that has dropped a delivery of a resumable session waits until the shard knows that.
+pub const CONFIRMED_VOIDS: u32 = 31;

@@ -599,6 +599,7 @@ impl Lone {
             | ToEdge::Redeemed { conn, .. }
             | ToEdge::Admitted { conn, .. }
             | ToEdge::Remember { conn, .. }
+            | ToEdge::Voided { conn, .. }
             | ToEdge::Token { conn, .. }
             | ToEdge::Bound { conn, .. }
             | ToEdge::Resumed { conn, .. }

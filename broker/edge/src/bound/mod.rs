@@ -4,6 +4,7 @@ mod deadlines;
 mod management;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 pub(super) use management::enabled;
 
@@ -19,6 +20,7 @@ use super::{Config, EdgeLimits, End, Io, Output};
 use heronry_broker_engine::devices::{Cause, Incident};
 use heronry_broker_engine::engine::session::{GIVEN_MAX, Repeats};
 use heronry_broker_engine::lazy_box::{Idle, LazyBox};
+use heronry_broker_engine::levels;
 use heronry_broker_engine::link::{
     Addressee, Attachment, Binding, Conn, Delivery, Finding, Origin, SessionFlags, SessionId, ToEdge, ToShard,
 };
@@ -120,6 +122,7 @@ impl Bound {
     pub(super) fn wants_frames(&self, limits: &EdgeLimits) -> bool {
         self.pending.enabling.is_none()
             && self.pending.changing.is_none()
+            && !self.outgoing.is_due()
             && self.pending.frames.len() < limits.frames_max
             && self.pending.frames_bytes < limits.frames_bytes_max
     }
@@ -265,6 +268,7 @@ impl Bound {
             ToEdge::Deliver { delivery, .. } => self.deliver(delivery, config, io),
             ToEdge::Managed { managed, .. } => self.managed(&managed, config, io),
             ToEdge::Remember { flags, .. } => self.flags = flags,
+            ToEdge::Voided { received, .. } => self.confirmed(received, io),
             // Answers to what was asked before there was a session, or after there is none.
             _ => {}
         }
@@ -315,16 +319,39 @@ impl Bound {
         let repeats = self.repeats.get_or_insert_default();
         if repeats.is_repeat_amid(delivery.origin, io.elapsed, || io.has_long_waits()) {
             self.outgoing.void(delivery.seq);
-            return;
+            return self.dropped(config, io);
         }
-        if self.outgoing.is_inactive() && can_wait(&delivery.stanza) {
-            if self.outgoing.hold(delivery) > config.limits.held_bytes_max {
+        if self.outgoing.is_inactive() && !self.outgoing.is_due() && can_wait(&delivery.stanza) {
+            let (bytes, has_dropped) = self.outgoing.hold(delivery);
+            if has_dropped {
+                self.dropped(config, io);
+            }
+            if bytes > config.limits.held_bytes_max {
                 self.write_held(io);
             }
             return;
         }
+        if self.outgoing.is_unconfirmed() {
+            return self.outgoing.postpone(delivery);
+        }
         self.write_held(io);
         self.write_delivery(delivery, io);
+    }
+
+    /// A delivery is dropped. If the session can outlive this edge, later ones wait until the shard knows.
+    fn dropped(&mut self, config: &Config, io: &Io<'_>) {
+        let is_answered = config.responder.feature_level.load(Ordering::Relaxed) >= levels::CONFIRMED_VOIDS;
+        if self.resumable_for > 0 && io.shards.has_peers() && is_answered {
+            self.outgoing.await_confirmation();
+        }
+    }
+
+    /// The shard knows what was dropped until this delivery came, or no longer needs to.
+    pub(super) fn confirmed(&mut self, received: u64, io: &mut Io<'_>) {
+        self.outgoing.confirmed(received);
+        if self.outgoing.is_due() {
+            self.write_held(io);
+        }
     }
 
     /// What comes too late is kept. The shard may forget that it gave it, and must not hear then that the frame it
@@ -357,13 +384,9 @@ impl Bound {
     /// XEP-0352 §4.2, §5.1: what this means is done before the device's next frame.
     pub(super) fn indicated(&mut self, conn: Conn, state: ClientState, io: &mut Io<'_>) {
         let was_inactive = self.outgoing.is_inactive();
-        match state {
-            ClientState::Inactive => self.outgoing.become_inactive(),
-            ClientState::Active => {
-                for delivery in self.outgoing.become_active() {
-                    self.write_delivery(delivery, io);
-                }
-            }
+        self.outgoing.set_inactive(state == ClientState::Inactive);
+        if state == ClientState::Active {
+            self.write_held(io);
         }
         if self.outgoing.is_inactive() != was_inactive {
             self.tell(conn, io);
@@ -407,6 +430,7 @@ impl Bound {
             released,
             voided,
             inactive: self.outgoing.is_inactive(),
+            awaits_answer: self.outgoing.is_unconfirmed(),
         };
         self.send(progress, io);
     }
@@ -469,7 +493,9 @@ impl Bound {
 
     /// A new leader has caught up.
     pub(super) fn submit_again(&mut self, conn: Conn, io: &mut Io<'_>) {
-        if self.outgoing.is_inactive() != self.flags.as_ref().is_some_and(|flags| flags.inactive) {
+        if self.outgoing.is_unconfirmed()
+            || self.outgoing.is_inactive() != self.flags.as_ref().is_some_and(|flags| flags.inactive)
+        {
             self.tell(conn, io);
         }
         let frames: Vec<UnacceptedFrame> = self.pending.frames.iter().cloned().collect();

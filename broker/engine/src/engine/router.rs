@@ -205,10 +205,14 @@ impl<H: Hooks> Router<'_, H> {
                 released,
                 voided,
                 inactive,
+                awaits_answer,
             } => {
                 if let Some(index) = self.engine.sessions.at(session, edge, conn) {
                     self.progress(index, received, released, &voided, io);
                     self.engine.pushes().client_state(index, inactive, io);
+                    if awaits_answer {
+                        self.engine.defer(Effect::Edge(edge, ToEdge::Voided { conn, received }));
+                    }
                 }
             }
             ToShard::Detach {

@@ -154,6 +154,8 @@ pub enum ToShard {
         voided: Vec<u64>,
         /// Whether the device is inactive (XEP-0352).
         inactive: bool,
+        /// The edge writes nothing before [`ToEdge::Voided`]. Not below feature level 31.
+        awaits_answer: bool,
     },
     /// The socket is gone; answered by [`ToEdge::Detached`].
     Detach {
@@ -438,6 +440,13 @@ pub enum ToEdge {
         conn: Conn,
         /// Replaces the previous flags; `None` for no flags.
         flags: Option<Arc<SessionFlags>>,
+    },
+    /// Answers [`ToShard::Progress`]: the shard, and the session's copy, count no delivery that the edge has dropped.
+    Voided {
+        /// The session's connection.
+        conn: Conn,
+        /// As in that report.
+        received: u64,
     },
     /// Asks for a stream to another server; answered by [`ToShard::Federation`]. Not below feature level 8.
     Dial(Box<Pair>),

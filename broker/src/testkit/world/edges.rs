@@ -342,6 +342,7 @@ impl World {
             | ToEdge::Resumed { conn, .. }
             | ToEdge::Managed { conn, .. }
             | ToEdge::Remember { conn, .. }
+            | ToEdge::Voided { conn, .. }
             | ToEdge::Deliver { conn, .. }
             | ToEdge::Mqtt { conn, .. }
             | ToEdge::Detached { conn }

@@ -38,6 +38,7 @@ fn hand_over(shard: usize, keep: bool) -> Fault {
 /// A scene whose two devices are each led on the machine of their edge.
 fn placed(scene: Scene, topology: Topology, seed: u64) -> World {
     let mut world = scene(topology, seed);
+    world.raise_level_at_edges();
     for machine in 0..2 {
         let shard = world.shard_of(&world.devices[machine].account);
         while world.node_of_leader(shard) != core_of(topology, machine) {
@@ -176,6 +177,7 @@ fn crowd(topology: Topology, seed: u64) -> World {
         .collect();
     let conversation = Conversation::read(&text).unwrap();
     let mut world = World::stage(topology, seed, &conversation);
+    world.raise_level_at_edges();
     conversation::play(&conversation, &mut world).unwrap();
     request(&mut world, 0, "<create node='news'/>");
     for who in 0..DEVICES {
@@ -370,6 +372,54 @@ fn outdated_presence_that_an_inactive_device_was_spared_does_not_count() {
     let heard = resume_all(&mut world);
     let names = Vec::from_iter(heard.iter().map(|(_, stanza)| stanza.name()));
     assert_eq!(names, ["presence", "presence", "message"]);
+}
+
+#[test]
+fn an_inactive_device_gets_no_repeat_if_its_edge_dies_while_it_drops_outdated_presence() {
+    for seed in 0..60 {
+        let mut draw = Seed::new(seed);
+        let (mut world, shard, _) = exposed_crowd(SHARING[draw.below(2)], seed);
+        if seed % 3 == 0 {
+            world.fault(hand_over(shard, true));
+        }
+        say(&mut world, 2, "<inactive xmlns='urn:xmpp:csi:0'/>");
+        world.quiet();
+        for status in 0..3 {
+            say(
+                &mut world,
+                1,
+                &format!("<presence to='{}'><status>{status}</status></presence>", device(2)),
+            );
+        }
+        say(
+            &mut world,
+            1,
+            &format!("<message type='chat' to='{}'><body/></message>", device(2)),
+        );
+        if seed % 4 == 0 {
+            world.run(draw.below(40));
+            say(&mut world, 2, "<active xmlns='urn:xmpp:csi:0'/>");
+        }
+        if seed % 5 == 0 {
+            world.run(draw.below(40));
+            world.fault(hand_over(shard, draw.below(2) == 0));
+        }
+        assert!(world.until(8, |world| world.devices[2].note_shown()), "seed {seed}");
+        world.fault(death(0, 0));
+        let heard = resume_all(&mut world);
+        let texts = Vec::from_iter(
+            heard
+                .iter()
+                .map(|(_, it)| it.child("status", CLIENT).map(|it| it.text().to_string())),
+        );
+        let (last, statuses) = texts.split_last().unwrap();
+        assert!(
+            last.is_none() && statuses.is_sorted_by(|one, next| one < next),
+            "seed {seed}: {texts:?}"
+        );
+        assert_eq!(statuses.last(), Some(&Some("2".to_owned())), "seed {seed}");
+        assert_eq!(world.devices[2].log.rebound, 0, "seed {seed}");
+    }
 }
 
 #[test]

@@ -488,6 +488,7 @@ impl ConnectionRegistry {
             | ToEdge::Resumed { conn, .. }
             | ToEdge::Managed { conn, .. }
             | ToEdge::Remember { conn, .. }
+            | ToEdge::Voided { conn, .. }
             | ToEdge::Deliver { conn, .. }
             | ToEdge::Mqtt { conn, .. }
             | ToEdge::Detached { conn }

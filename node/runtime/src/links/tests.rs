@@ -158,6 +158,7 @@ fn progress(of: Term) -> (Term, ToShard) {
         released: 1,
         voided: Vec::new(),
         inactive: false,
+        awaits_answer: false,
     };
     (of, message)
 }

@@ -205,6 +205,7 @@ fn to_shard(message: proto::ToShard) -> Read<ToShard> {
             released: progress.released,
             voided: progress.voided,
             inactive: progress.inactive,
+            awaits_answer: progress.awaits_answer,
         },
         Some(to_shard::Message::Detach(detach)) => ToShard::Detach {
             conn,
@@ -399,6 +400,7 @@ fn to_edge(message: proto::ToEdge) -> Read<ToEdge> {
         Some(to_edge::Message::MqttFanout(fanout)) => ToEdge::MqttFanout(mqtt::decode(&fanout)?),
         Some(to_edge::Message::Dial(pair)) => ToEdge::Dial(Box::new(federation::pair(&pair)?)),
         Some(to_edge::Message::Declined(_)) => ToEdge::Declined { conn },
+        Some(to_edge::Message::Voided(received)) => ToEdge::Voided { conn, received },
         Some(to_edge::Message::Detached(_)) => ToEdge::Detached { conn },
         Some(to_edge::Message::Close(error)) => ToEdge::Close {
             conn,

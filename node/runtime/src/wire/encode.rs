@@ -223,6 +223,7 @@ fn to_shard(message: &ToShard) -> proto::ToShard {
             released,
             voided,
             inactive,
+            awaits_answer,
         } => {
             let progress = to_shard::Progress {
                 session: Some(session_of(*session)),
@@ -230,6 +231,7 @@ fn to_shard(message: &ToShard) -> proto::ToShard {
                 released: *released,
                 voided: voided.clone(),
                 inactive: *inactive,
+                awaits_answer: *awaits_answer,
             };
             (conn.0, to_shard::Message::Progress(progress))
         }
@@ -404,6 +406,7 @@ fn to_edge(message: &ToEdge) -> proto::ToEdge {
         ToEdge::MqttFanout(fanout) => (0, to_edge::Message::MqttFanout(mqtt::encode(fanout))),
         ToEdge::Dial(pair) => (0, to_edge::Message::Dial(federation::pair_of(pair))),
         ToEdge::Declined { conn } => (conn.0, to_edge::Message::Declined(proto::Empty {})),
+        ToEdge::Voided { conn, received } => (conn.0, to_edge::Message::Voided(*received)),
         ToEdge::Detached { conn } => (conn.0, to_edge::Message::Detached(proto::Empty {})),
         ToEdge::Close { conn, error } => (conn.0, to_edge::Message::Close(stream_error(error))),
     };

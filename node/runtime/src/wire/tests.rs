@@ -343,6 +343,7 @@ fn to_shard() -> BoxedStrategy<ToShard> {
             .prop_map(
                 |(conn, session, [received, released], voided, inactive)| ToShard::Progress {
                     inactive,
+                    awaits_answer: received % 2 == 0,
                     conn,
                     session,
                     received,
@@ -502,6 +503,7 @@ fn to_edge() -> BoxedStrategy<ToEdge> {
         (conn(), delivery()).prop_map(|(conn, delivery)| ToEdge::Deliver { conn, delivery }),
         fanout().prop_map(ToEdge::Fanout),
         (conn(), option::of(flags())).prop_map(|(conn, flags)| ToEdge::Remember { conn, flags }),
+        (conn(), any::<u64>()).prop_map(|(conn, received)| ToEdge::Voided { conn, received }),
         conn().prop_map(|conn| ToEdge::Detached { conn }),
         (conn(), stream_error()).prop_map(|(conn, error)| ToEdge::Close { conn, error }),
     ]

@@ -52,6 +52,7 @@ impl Engine {
             | ToEdge::Resumed { conn, .. }
             | ToEdge::Managed { conn, .. }
             | ToEdge::Remember { conn, .. }
+            | ToEdge::Voided { conn, .. }
             | ToEdge::Close { conn, .. }
                 if arrives(conn, 0) =>
             {
@@ -177,7 +178,10 @@ impl Engine {
                 self.copy_whole(edge, *conn, io);
                 self.record(edge, *conn, Changed::Flags(flags.clone()), io);
             }
-            ToEdge::Bound { conn, .. } | ToEdge::Resumed { conn, .. } | ToEdge::Managed { conn, .. } => {
+            ToEdge::Bound { conn, .. }
+            | ToEdge::Resumed { conn, .. }
+            | ToEdge::Managed { conn, .. }
+            | ToEdge::Voided { conn, .. } => {
                 self.copy_whole(edge, *conn, io);
             }
             _ => {}
