@@ -18,6 +18,7 @@ use super::{
     ShardLimits,
     entity_actor::Report,
     inline::{Offers, SharedEvaluator},
+    lanes::Lanes,
 };
 use crate::by_shard::ByShard;
 
@@ -59,7 +60,7 @@ struct Queue {
     rest: u8,
     leadership: Vec<Leadership>,
     control: Vec<Control>,
-    traffic: Vec<Traffic>,
+    traffic: Lanes,
     traffic_bytes: usize,
     /// Connections that read no more until there is room.
     held: Vec<Conn>,
@@ -360,9 +361,10 @@ impl Inbox {
             return true;
         }
         let is_routine = messages.iter().all(|(_, message)| message.may_be_routine());
+        let mut is_fast = false;
         for (term, message) in messages.drain(..) {
             queue.traffic_bytes += bytes_of(&message);
-            queue.traffic.push(Traffic::Edge { edge, term, message });
+            is_fast |= queue.traffic.push(Traffic::Edge { edge, term, message });
         }
         let room = queue.traffic.len() < self.messages_max && queue.traffic_bytes < self.bytes_max;
         if !room {
@@ -370,7 +372,8 @@ impl Inbox {
         }
         if !is_routine {
             defer(&mut queue);
-        } else if queue.offer() {
+        }
+        if queue.offer(is_fast) {
             drop(queue);
             self.offers.add(self.shard);
         }
@@ -383,8 +386,22 @@ impl Inbox {
         if !queue.here {
             return false;
         }
-        queue.traffic.push(message);
-        queue.offer()
+        let is_fast = queue.traffic.push(message);
+        queue.offer(is_fast)
+    }
+
+    /// Whether the actor is about to look.
+    pub(super) fn is_told(&self) -> bool {
+        self.queue().told
+    }
+
+    /// Moves the fast lane into `traffic`, which is empty, unless something has to come first. Says whether there was any.
+    pub(super) fn take_fast(&self, traffic: &mut Vec<Traffic>) -> bool {
+        let queue = &mut *self.queue();
+        let may_overtake = queue.leadership.is_empty() && queue.control.iter().all(Control::is_light);
+        let is_taken = may_overtake && queue.traffic.take_fast(traffic);
+        queue.offered &= !is_taken;
+        is_taken
     }
 
     /// Moves the traffic into `traffic`, which is empty, unless the actor has other work or there is too much. Says
@@ -397,7 +414,7 @@ impl Inbox {
             return false;
         }
         (queue.offered, queue.traffic_bytes, queue.rest) = (false, 0, 0);
-        std::mem::swap(&mut queue.traffic, traffic);
+        queue.traffic.take_all(traffic);
         true
     }
 
@@ -415,7 +432,7 @@ impl Inbox {
             *budget -= messages;
             (queue.offered, queue.traffic_bytes, queue.rest) = (false, 0, 0);
             std::mem::swap(&mut queue.control, &mut run.control);
-            std::mem::swap(&mut queue.traffic, &mut run.traffic);
+            queue.traffic.take_all(&mut run.traffic);
             std::mem::swap(&mut queue.far, &mut run.far);
         }
         is_light
@@ -429,7 +446,7 @@ impl Inbox {
                 queue.traffic_bytes += bytes_of(message);
             }
         });
-        queue.traffic.splice(..0, counted);
+        queue.traffic.put_back(counted);
     }
 
     /// Declines an offer: the actor is told when this thread calls [`tell_now`].
@@ -446,8 +463,11 @@ impl Inbox {
         if !queue.here {
             return false;
         }
-        queue.traffic.push(message);
+        let is_offered = queue.traffic.push(message) && queue.offer(true);
         tell(queue);
+        if is_offered {
+            self.offers.add(self.shard);
+        }
         true
     }
 
@@ -457,8 +477,8 @@ impl Inbox {
         if !queue.here {
             return false;
         }
-        queue.traffic.push(message);
-        self.offer_or(queue, |mut queue| defer(&mut queue));
+        let is_fast = queue.traffic.push(message);
+        self.offer_or(queue, is_fast, |mut queue| defer(&mut queue));
         true
     }
 
@@ -480,8 +500,8 @@ impl Inbox {
                 }),
             }
         }
-        queue.traffic.push(Traffic::Edge { edge, term, message });
-        self.offer_or(queue, |mut queue| defer(&mut queue));
+        let is_fast = queue.traffic.push(Traffic::Edge { edge, term, message });
+        self.offer_or(queue, is_fast, |mut queue| defer(&mut queue));
         true
     }
 
@@ -503,17 +523,20 @@ impl Inbox {
         let is_light = message.is_light();
         queue.control.push(message);
         match is_light {
-            true => self.offer_or(queue, tell),
+            true => self.offer_or(queue, false, tell),
             false => tell(queue),
         }
     }
 
-    /// Offers the shard to the threads of links, on a node where they evaluate.
-    fn offer_or(&self, mut queue: MutexGuard<'_, Queue>, otherwise: fn(MutexGuard<'_, Queue>)) {
-        if !self.offers.are_for_links.load(Ordering::Relaxed) {
-            otherwise(queue);
-        } else if queue.offer() {
-            drop(queue);
+    /// Offers the shard to the threads of links, on a node where they evaluate. Elsewhere only the fast lane is offered.
+    fn offer_or(&self, mut queue: MutexGuard<'_, Queue>, is_fast: bool, otherwise: fn(MutexGuard<'_, Queue>)) {
+        let are_for_links = self.offers.are_for_links.load(Ordering::Relaxed);
+        let is_offered = (are_for_links || is_fast) && queue.offer(is_fast);
+        match are_for_links {
+            true => drop(queue),
+            false => otherwise(queue),
+        }
+        if is_offered {
             self.offers.add(self.shard);
         }
     }
@@ -521,6 +544,7 @@ impl Inbox {
     /// Time has passed.
     pub fn tick(&self) {
         let mut queue = self.queue();
+        queue.traffic.tick();
         if queue.rest > 0 {
             queue.rest -= 1;
         } else if queue.here {
@@ -546,7 +570,7 @@ impl Inbox {
         run.tick = std::mem::take(&mut queue.tick);
         std::mem::swap(&mut queue.control, &mut run.control);
         if what == Take::All {
-            std::mem::swap(&mut queue.traffic, &mut run.traffic);
+            queue.traffic.take_all(&mut run.traffic);
             queue.traffic_bytes = 0;
             std::mem::swap(&mut queue.held, &mut run.held);
             std::mem::swap(&mut queue.far, &mut run.far);
@@ -559,9 +583,9 @@ impl Inbox {
 }
 
 impl Queue {
-    /// Notes an offer, unless somebody is about to look anyway. Says whether it did.
-    fn offer(&mut self) -> bool {
-        !self.told && !std::mem::replace(&mut self.offered, true)
+    /// Notes an offer, unless somebody is about to look anyway. The fast lane does not wait for the actor. Says whether it did.
+    fn offer(&mut self, is_fast: bool) -> bool {
+        (is_fast || !self.told) && !std::mem::replace(&mut self.offered, true)
     }
 }
 

@@ -42,7 +42,7 @@ impl Offers {
         }
     }
 
-    fn shards(&self) -> MutexGuard<'_, Vec<ShardId>> {
+    pub(super) fn shards(&self) -> MutexGuard<'_, Vec<ShardId>> {
         self.shards.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -2,13 +2,15 @@
 //!
 //! What a shard does is decided in [`heronry_broker::shard`]. Here its messages are collected ([`inbox`]), fed to it in
 //! runs and its outputs performed ([`evaluator`]), and its batches proposed ([`proposer`]). Its busy
-//! entities have actors of their own ([`entity_actor`], [`entity_supervisor`]). Routine messages for an idle shard skip its actor ([`inline`]).
+//! entities have actors of their own ([`entity_actor`], [`entity_supervisor`]). Routine messages for an idle shard skip its actor ([`inline`]),
+//! and so do those that overtake the writes of a busy one ([`lanes`]).
 
 mod entity_actor;
 mod entity_supervisor;
 mod evaluator;
 mod inbox;
 mod inline;
+mod lanes;
 mod metrics;
 mod proposer;
 mod shard_actor;

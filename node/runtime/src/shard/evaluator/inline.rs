@@ -11,15 +11,33 @@ use crate::shard::{Inbox, Traffic, inline::Pass};
 impl Evaluator {
     /// Evaluates traffic up to the first message that is not routine. Says whether nothing is left for the actor.
     pub(in crate::shard) fn run_inline(&mut self, inbox: &Inbox, pass: &mut Pass) -> bool {
-        let is_steady =
-            self.shard.is_leading() && self.unleased.is_none() && self.out.is_empty() && self.proposer.has_room();
         self.used_at = pass.elapsed;
-        if is_steady && pass.budget.is_some() {
+        // The threads of links take all that waits, unless the actor has been told of it.
+        let wants_fast = self.is_steady() && !self.shard.flush_may_read() && (pass.budget.is_none() || inbox.is_told());
+        if wants_fast && inbox.take_fast(&mut self.run.traffic) {
+            if !self.run_routine(inbox, pass) {
+                return false;
+            }
+            if inbox.is_told() {
+                return true;
+            }
+        }
+        if self.is_steady() && pass.budget.is_some() {
             return self.run_on_links(inbox, pass);
         }
-        if !is_steady || self.shard.flush_may_read() || !inbox.take_inline(&mut self.run.traffic) {
-            return false;
-        }
+        self.is_steady()
+            && !self.shard.flush_may_read()
+            && inbox.take_inline(&mut self.run.traffic)
+            && self.run_routine(inbox, pass)
+    }
+
+    /// Whether the shard serves, and has nothing left over from an earlier run.
+    pub(super) fn is_steady(&self) -> bool {
+        self.shard.is_leading() && self.unleased.is_none() && self.out.is_empty() && self.proposer.has_room()
+    }
+
+    /// Evaluates the traffic that was taken, up to the first message that is not routine. Says whether nothing is left of it.
+    fn run_routine(&mut self, inbox: &Inbox, pass: &mut Pass) -> bool {
         self.now = self.now.max(pass.now);
         self.elapsed = self.elapsed.max(pass.elapsed);
         let urgent = self.shard.urgent_batch();

@@ -20,7 +20,7 @@ use heronry_rows::Timestamp;
 use tokio::sync::oneshot;
 
 use super::{
-    Control, ShardLimits, Statuses, Traffic,
+    Control, Inbox, ShardLimits, Statuses, Traffic,
     entity_actor::{Home, Report},
     entity_supervisor::EntitySupervisor,
     inbox::{Far, Run, Take},
@@ -166,7 +166,7 @@ impl Evaluator {
         let Some(inbox) = inboxes.of(self.id) else { return };
         let began = Instant::now();
         let mut run = std::mem::take(&mut self.run);
-        let mut messages = 0;
+        let mut messages = self.run_fast(inbox, &mut run);
         loop {
             let room = self.proposer.has_room();
             let take = if !self.may_act() {
@@ -177,8 +177,7 @@ impl Evaluator {
                 Take::Control
             };
             inbox.take(take, &mut run);
-            self.now = self.around.clock.wall().max(Timestamp(self.floor.0 + 1));
-            self.elapsed = self.around.clock.elapsed();
+            self.read_clock();
             messages += run.leadership.len() + run.control.len() + run.traffic.len();
             self.note_lag(take);
             self.evaluate(&mut run);
@@ -199,6 +198,8 @@ impl Evaluator {
                 break;
             }
         }
+        // No other thread could evaluate what has come during this run.
+        messages += self.run_fast(inbox, &mut run);
         self.run = run;
         if messages > 0 {
             self.used_at = self.elapsed;
@@ -206,6 +207,22 @@ impl Evaluator {
             inbox.rest(if self.shard.is_following() { RESTS.1 } else { RESTS.0 });
         }
         self.runs.evaluated(messages, began.elapsed());
+    }
+
+    /// Evaluates the fast lane as a run of its own, whose outputs wait for no other message. Returns how many it had.
+    fn run_fast(&mut self, inbox: &Inbox, run: &mut Run) -> usize {
+        if !(self.is_steady() && self.may_act() && inbox.take_fast(&mut run.traffic)) {
+            return 0;
+        }
+        let messages = run.traffic.len();
+        self.read_clock();
+        self.evaluate(run);
+        messages
+    }
+
+    fn read_clock(&mut self) {
+        self.now = self.around.clock.wall().max(Timestamp(self.floor.0 + 1));
+        self.elapsed = self.around.clock.elapsed();
     }
 
     /// Tells a leader how long its traffic may have waited, before it looks at its time-outs.
