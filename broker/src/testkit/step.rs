@@ -51,6 +51,16 @@ pub(super) fn take(
     rows.read()
 }
 
+/// Lets a shard take a message, which is of MQTT and routine if the flag is set.
+///
+/// # Panics
+/// When such a message has a row read, as it would to wake a client.
+pub(super) fn take_message(is_routine: bool, io: &mut Io<'_>, take: impl FnOnce(&mut Io<'_>)) {
+    let rows = Counted::new(io.rows);
+    take(&mut io.reading(&rows));
+    assert!(!is_routine || rows.read() == 0, "a routine step has read rows");
+}
+
 fn end_check(shard: &mut Shard, rows_read: usize, outputs: &[Output]) {
     let mut work = Work {
         rows_read,

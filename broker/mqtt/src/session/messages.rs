@@ -233,11 +233,8 @@ impl MqttService<'_> {
         }
         let sender = escaped(from);
         let topic = [FROM_JID, &sender].concat();
-        let (recipients, members) = (
-            self.clients_subscribed(to, &topic, io),
-            self.members_subscribed(to, &topic, io),
-        );
-        if recipients.is_empty() && members.is_empty() {
+        let recipients = self.clients_subscribed(to, &topic, io);
+        if recipients.is_empty() && !self.mqtt.sessions.fleets.contains(to.bare_str()) {
             return false;
         }
         let Some(mut message) = message_of(stanza, &sender) else {
@@ -247,7 +244,7 @@ impl MqttService<'_> {
             message.add_label(label.catalogue.name(&label.level));
         }
         let is_taken = self.give_to_clients(transaction, recipients, &message, io);
-        self.message_for_members(transaction, to, &members, &message, io) || is_taken
+        self.message_for_members(transaction, to, &message, io) || is_taken
     }
 
     /// Delivers a message to these clients of this shard. Returns whether any has taken it.

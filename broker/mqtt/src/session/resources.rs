@@ -49,7 +49,8 @@ impl ClientIndex for Sessions {
     }
 
     fn identity_of(&self, engine: &Engine, client: &str, io: &Io<'_>) -> Option<SessionIdentity> {
-        Some(self.read(engine, client, io)?.identity.clone())
+        let index = engine.mqtt_index(io.rows);
+        Some(self.identity_in(engine, index.stored(), client, &index.session(client)?))
     }
 
     fn listed(&self, engine: &Engine, address: &str, (skipped, max): (usize, usize), io: &Io<'_>) -> Vec<SessionInfo> {

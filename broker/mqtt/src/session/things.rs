@@ -219,7 +219,7 @@ impl MqttService<'_> {
         };
         if let Ok(to) = Jid::parse(account_of(&told.publication.topic)) {
             let recipients = self.clients_subscribed(&to, &message.topic, io);
-            let members = self.members_subscribed(&to, &message.topic, io);
+
             let rows = recipients.iter().map(|(name, recipient)| {
                 let row = QueueRow {
                     commands: told.publication.commands.clone(),
@@ -228,7 +228,7 @@ impl MqttService<'_> {
                 (name.as_str(), row)
             });
             self.deliver_to_clients(transaction, rows.collect(), io);
-            self.message_for_members(transaction, &to, &members, message, io);
+            self.message_for_members(transaction, &to, message, io);
         }
     }
 }

@@ -146,12 +146,8 @@ impl MqttService<'_> {
 
     /// Goes on with that from a name on.
     pub(crate) fn recall_slice(&mut self, digest: u64, from: &str, io: &Io<'_>) {
-        let graces = self
-            .engine
-            .mqtt_index(io.rows)
-            .graces(digest, from)
-            .take_while(|(of, _)| *of == digest);
-        let mut names = Vec::from_iter(graces.take(RECALLED + 1).map(|(_, name)| name));
+        let names = self.engine.mqtt_index(io.rows).in_grace(digest, from);
+        let mut names = Vec::from_iter(names.take(RECALLED + 1));
         let next = (names.len() > RECALLED).then(|| names.pop()).flatten();
         self.engine
             .queue_endings(names.iter().map(|name| ending_of(name, Task::Settle)));

@@ -29,7 +29,7 @@ use crate::extensions;
 use crate::shard::{Account, Administer, Administered, Config, Shard, ShardMap};
 use heronry_broker_engine::engine::account::registration::keys;
 use heronry_broker_engine::feature::Feature;
-use heronry_broker_engine::link::EdgeId;
+use heronry_broker_engine::link::{EdgeId, ToPeer, ToShard};
 use heronry_broker_engine::testkit::Disk;
 use heronry_broker_engine::testkit::Seed;
 use heronry_xmpp::jid::BareJid;
@@ -514,7 +514,8 @@ impl World {
             }
             ((Party::Edge(edge), Party::Shard(shard)), Parcel::ToShard(term, message)) => {
                 self.with_shard(usize::from(shard.0), |shard, io| {
-                    shard.from_edge(edge, term, message, io);
+                    let is_routine = matches!(message, ToShard::Mqtt { .. }) && shard.is_routine_from_edge(&message);
+                    super::step::take_message(is_routine, io, |io| shard.from_edge(edge, term, message, io));
                 });
             }
             ((_, Party::Shard(shard)), Parcel::Died(_)) if self.unaware_of_deaths == Some(shard.0.into()) => {}
@@ -536,7 +537,8 @@ impl World {
             }
             ((Party::Shard(from), Party::Shard(to)), Parcel::ToPeer(term, known, message)) => {
                 self.with_shard(usize::from(to.0), |shard, io| {
-                    shard.from_peer(from, term, known, message, io);
+                    let is_routine = matches!(message, ToPeer::Mqtt(_)) && shard.is_routine_from_peer(&message);
+                    super::step::take_message(is_routine, io, |io| shard.from_peer(from, term, known, message, io));
                 });
             }
             ((Party::Former(_), Party::Shard(shard)), Parcel::ToReplica(replica, term, message)) => {

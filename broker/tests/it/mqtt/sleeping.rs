@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use super::*;
 use heronry_broker::levels;
-use heronry_broker::shard::{Administer, Migration};
-use heronry_broker::testkit::Fault;
+use heronry_broker::shard::{Administer, Administered, Migration};
+use heronry_broker::testkit::{Device, Fault};
 
 const TICK: Duration = Duration::from_millis(250);
 
@@ -52,6 +52,10 @@ impl World {
     }
 }
 
+fn of_one_shard() -> World {
+    World::of_shards(Topology::Apart, 1, vec![Device::told(&desk("bob"))], 1)
+}
+
 /// A fleet of bob with wills, of which every second client has left; each has a message in its queue then.
 fn with_fleet(mut world: World) -> (World, Vec<usize>) {
     let publisher = world.client("ann/c");
@@ -87,12 +91,7 @@ fn packet_identifiers_and_order_survive_sleep() {
 
 #[test]
 fn the_cache_keeps_its_bound_and_no_offline_session() {
-    let mut world = World::of_shards(
-        Topology::Apart,
-        1,
-        vec![heronry_broker::testkit::Device::told(&desk("bob"))],
-        1,
-    );
+    let mut world = of_one_shard();
     world.configure(|config| config.limits.mqtt.awake_sessions_max = 30);
     let clients = Vec::from_iter((0..100).map(|id| world.subscriber(&format!("bob/{id}"), "t", 1)));
     assert_eq!(world.awake_clients(), 30);
@@ -107,12 +106,7 @@ fn the_cache_keeps_its_bound_and_no_offline_session() {
 
 #[test]
 fn a_migration_survives_changes_and_kills() {
-    let mut world = World::of_shards(
-        Topology::Apart,
-        1,
-        vec![heronry_broker::testkit::Device::told(&desk("bob"))],
-        1,
-    );
+    let mut world = of_one_shard();
     world.set_level(levels::MIGRATIONS - 1);
     let clients = Vec::from_iter((0..1500).map(|id| world.subscriber(&format!("bob/{id}"), &format!("t/{id}"), 1)));
     clients[100..].iter().for_each(|client| world.leave_silently(*client));
@@ -185,4 +179,70 @@ fn the_removal_of_an_account_leaves_no_entry_with_its_name() {
     world.sleep(1);
     assert_eq!((of_bob(&world), world.gauges()), (0, (1, 0)));
     world.assert_index_is_true();
+}
+
+#[test]
+fn a_queue_that_the_former_leader_has_not_sent_waits_for_no_offline_session() {
+    let [few, many] = [100, 1000].map(|offline| {
+        let mut world = of_one_shard();
+        let (publisher, reader) = (world.client("bob/publisher"), world.subscriber("bob/reader", "t", 2));
+        for id in 0..offline {
+            let client = world.subscriber(&format!("bob/{id}"), "old", 1);
+            world.leave_silently(client);
+        }
+        world.publish(publisher, message("old", "x", 1));
+        world.calm();
+        world.stall(Stall::Edge(world.clients[reader].edge.unwrap()));
+        world.publish(publisher, message("t", "x", 2));
+        assert_eq!(world.rows_in(Table::MqttQueue), offline + 1);
+        let before = world.work();
+        world.fault(Fault::Leader {
+            shard: 0,
+            keep_messages: false,
+            keep_batches: true,
+        });
+        world.go_on();
+        assert!(world.until(4, |world| !world.clients[reader].messages.is_empty()));
+        (world.work() - before).rows_read
+    });
+    assert!(10 * many <= 11 * few, "{many} rows against {few}");
+}
+
+#[test]
+fn a_list_has_each_sleeping_session_once_and_wakes_none() {
+    let mut world = of_one_shard();
+    for id in 0..1100 {
+        world.client(&format!("bob/{id}"));
+    }
+    world.configure(|config| config.limits.mqtt.awake_sessions_max = 2000);
+    let (mut next, mut names, mut pages) = (Some(0), Vec::new(), 0);
+    while let Some(from) = next {
+        let Administered::Sessions { sessions, next: more } =
+            world.answer_to(0, Administer::Sessions { account: None, from })
+        else {
+            panic!("no list");
+        };
+        names.extend(sessions.iter().map(|session| session.full.to_string()));
+        (next, pages) = (more, pages + 1);
+    }
+    assert!(pages > 2 && names.is_sorted_by(|one, other| one < other));
+    assert_eq!((names.len(), world.awake_clients()), (1100, 0));
+}
+
+#[test]
+fn a_message_with_qos_0_wakes_its_subscribers_outside_of_routine_steps() {
+    let mut world = world_of(Topology::Apart, 1);
+    let readers = USERS.map(|user| world.subscriber(&format!("{user}/c"), "t/+", 0));
+    let publisher = world.client("ann/publisher");
+    for bound in [0, 1, 100] {
+        world.configure(|config| config.limits.mqtt.awake_sessions_max = bound);
+        for topic in ["t/1", "t/2", "t/3", "t/1", "t/2", "t/3"] {
+            world.publish(publisher, message(topic, "x", 0));
+            assert!(
+                readers
+                    .iter()
+                    .all(|reader| world.got(*reader) == [format!("{topic} x")])
+            );
+        }
+    }
 }

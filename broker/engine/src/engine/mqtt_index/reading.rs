@@ -167,6 +167,13 @@ impl<'a> MqttIndex<'a> {
         entries.filter_map(|(key, _)| Some((number_in(&key, 0)?, name_in(&key, size_of::<u64>())?.to_owned())))
     }
 
+    /// The clients whose will has this digest and a grace period, from a name on.
+    pub fn in_grace(self, digest: u64, from: &str) -> impl Iterator<Item = String> + use<'a> {
+        let [prefix, from] = ["", from].map(|name| self.prefix(Kind::Grace, &[&digest.to_be_bytes(), name.as_bytes()]));
+        self.scan(prefix, from)
+            .filter_map(|(key, _)| Some(name_in(&key, size_of::<u64>())?.to_owned()))
+    }
+
     /// The hosts in which a member's will with this digest has a grace period.
     pub fn hosts_in_grace(&self, digest: u64) -> Vec<ShardId> {
         let (map, mut hosts) = (&self.engine.config().map, Vec::new());

@@ -43,24 +43,36 @@ impl MqttService<'_> {
         }
     }
 
-    /// The members at an address that have subscribed to the topic `name`.
-    pub(in super::super) fn members_subscribed(&self, to: &Jid, name: &str, io: &Io<'_>) -> Vec<(String, Options)> {
-        if !self.mqtt.sessions.fleets.contains(to.bare_str()) {
-            return Vec::new();
-        }
+    /// The hosts in which a member at an address has subscribed to a message, and can take it.
+    fn hosts_subscribed(&self, to: &Jid, message: &Message, io: &Io<'_>) -> BTreeSet<ShardId> {
+        let (mut hosts, all) = (BTreeSet::new(), self.other_shards().count());
+        // Returns whether no further member matters.
+        let mut add = |name: &str, options: Options| {
+            let is_able = |report: Report| report.is_connected == Some(true) || options.qos.min(message.qos) > 0;
+            let host = self.host_of(name).filter(|host| !hosts.contains(host));
+            hosts.extend(host.filter(|_| self.member(name, io).is_some_and(is_able)));
+            hosts.len() == all
+        };
         if to.is_bare() {
-            return self.engine.mqtt_index(io.rows).listeners(to.as_str(), name).collect();
+            for (name, options) in self.engine.mqtt_index(io.rows).listeners(to.as_str(), &message.topic) {
+                if add(&name, options) {
+                    break;
+                }
+            }
+            return hosts;
         }
         // The index would yield the whole fleet.
         let prefix = client_key(self.engine, Table::MqttMember, to.as_str(), b"$");
         let max = self.engine.config().limits.mqtt.subscriptions_max as usize;
-        let rows = self.engine.scan_or_log(&prefix, &prefix, max, io).into_iter();
-        rows.filter_map(|(key, row)| {
-            let filter = std::str::from_utf8(split_key(&key)?.1).ok()?;
-            let options = Options::decode(row).ok().filter(|_| topic::matches(filter, name))?;
-            Some((to.to_string(), options))
-        })
-        .collect()
+        for (key, row) in self.engine.scan_or_log(&prefix, &prefix, max, io) {
+            let filter = split_key(&key).and_then(|(_, filter)| std::str::from_utf8(filter).ok());
+            if filter.is_some_and(|filter| topic::matches(filter, &message.topic))
+                && let Ok(options) = Options::decode(row)
+            {
+                add(to.as_str(), options);
+            }
+        }
+        hosts
     }
 
     /// Sends a message to the hosts of those members that can take it. Returns whether there is any. A host that is
@@ -69,18 +81,14 @@ impl MqttService<'_> {
         &mut self,
         transaction: &mut Transaction,
         to: &Jid,
-        members: &[(String, Options)],
         message: &Message,
         io: &mut Io<'_>,
     ) -> bool {
-        let mut hosts = BTreeSet::new();
-        for (name, options) in members {
-            let is_able = |report: Report| report.is_connected == Some(true) || options.qos.min(message.qos) > 0;
-            let host = self.host_of(name).filter(|host| !hosts.contains(host));
-            hosts.extend(host.filter(|_| self.member(name, io).is_some_and(is_able)));
+        if !self.mqtt.sessions.fleets.contains(to.bare_str()) {
+            return false;
         }
         let (mut part, mut bytes, mut is_taken) = (Transaction::of_shard(), 0, false);
-        for host in hosts {
+        for host in self.hosts_subscribed(to, message, io) {
             if self.engine.peers().pressure(host, io.elapsed).owed >= self.engine.config().limits.forwards_max as u64 {
                 io.count_refusal(RefusalReason::MqttQueueFull);
                 self.engine.count_loss(Loss::MqttQueueFull, to.as_str(), 1, io);
