@@ -41,6 +41,8 @@ pub(crate) struct Evaluation<'a> {
     /// The requester's relations in the rosters of owners, as far as they have been queried.
     pub(crate) relations: &'a HashMap<BareJid, RosterRelation>,
     pub(crate) rows: EvaluationRows<'a>,
+    /// Gets the things whose owners the shard does not know, if the request can wait for them.
+    pub(crate) needs: Option<&'a heronry_broker_engine::policy::Needs>,
     pub(crate) effects: Vec<NodeEffect>,
     /// Stanzas that the requester gets before the answer.
     pub(crate) replies: Vec<Stanza>,
@@ -140,6 +142,8 @@ pub(crate) enum Refusal {
     AskThing(BareJid, Role),
     /// The requester's account has to reserve a place in its quota first. Requests to the node wait until then.
     AskQuota,
+    /// The shard has to ask for copies of owners first.
+    AskOwners,
     /// The node has many items, whose order has to be read first.
     ReadOrder(OrderReading),
 }
@@ -204,6 +208,7 @@ impl<'a> Evaluation<'a> {
             labels: AsLabelled::default(),
             waiver: Waiver::None,
             governed: None,
+            needs: None,
         }
     }
 

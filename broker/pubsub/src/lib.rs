@@ -69,6 +69,7 @@ mod unowned;
 mod void;
 
 pub use shard::{Pubsub, PubsubService};
+pub use tenure::node_reliance;
 
 pub use heronry_broker_engine::config::pubsub::Limits;
 pub use heronry_broker_engine::engine::Creators;

@@ -6,7 +6,7 @@
 use super::collection_nodes::Kinship;
 use super::evaluation::NodeEffect;
 use super::rows::{ItemRow, ReaderRow};
-use super::{Action, Answer, Evaluation, Node};
+use super::{Action, Answer, Evaluation, Node, Refusal};
 use crate::topic::rows::retained_key;
 use heronry_broker_engine::engine::rights::notifications::{is_governed, topic_of};
 use heronry_broker_engine::engine::rights::{
@@ -18,7 +18,7 @@ use heronry_broker_engine::identity::{Identity, SessionIdentity};
 use heronry_broker_engine::levels;
 use heronry_broker_engine::link::address::{NodeAddress, NodeId};
 use heronry_broker_engine::link::mqtt::peer::account_of;
-use heronry_broker_engine::policy::{Action as Right, Attempt, Owners};
+use heronry_broker_engine::policy::{Action as Right, Attempt, Need, Owners};
 use heronry_rows::Write;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::StanzaError;
@@ -245,7 +245,7 @@ impl Evaluation<'_> {
         // A dry run counts the request only if it would refuse both.
         let domain = config.domain_of(self.address.service.as_str()).unwrap_or_default();
         let (owners, publishing) = (
-            Owners::new(self.rows.before, self.own_slot(), config),
+            Owners::new(self.rows.before, self.own_slot(), config).noting(self.needs),
             Attempt::of(Right::Publish, &topic),
         );
         let would_publish = party.as_subject(|it| {
@@ -277,7 +277,46 @@ impl Evaluation<'_> {
 impl<'a> Evaluation<'a> {
     /// The facts that the node's shard has.
     pub(super) fn facts(&self) -> Facts<'a> {
-        Facts::new(self.config, self.rows.before, self.own_slot())
+        Facts::new(self.config, self.rows.before, self.own_slot()).noting(self.needs)
+    }
+
+    /// Has the request note the copies of owners that its decisions miss.
+    pub(super) fn note_needs(&mut self) {
+        let engine = self
+            .topic
+            .engine
+            .filter(|it| self.governed.is_some() && it.may_lack_copies());
+        self.needs = engine.map(Engine::needs);
+    }
+
+    /// The answer of a request, unless a decision has missed a copy, or an aggregator's reader is not wide yet.
+    pub(super) fn unless_lacking(&mut self, answer: Answer) -> Answer {
+        let Some(engine) = self.topic.engine.filter(|_| self.needs.is_some()) else {
+            return answer;
+        };
+        for effect in &self.effects {
+            if let NodeEffect::ReadAs(account) = effect {
+                engine.lacks(Need::Account(account.clone()), self.rows.before);
+            }
+        }
+        if let Some(governed) = self.governed.as_ref().filter(|_| engine.has_dry_runs()) {
+            // A dry run decides again about these rights when they are recorded.
+            let owners = Owners::new(self.rows.before, self.own_slot(), self.config).noting(self.needs);
+            let domain = self.config.domain_of(self.address.service.as_str()).unwrap_or_default();
+            Party::at(self.origin, governed.identity.as_deref()).as_subject(|it| {
+                for (right, topic) in &governed.needed {
+                    let _ = self
+                        .config
+                        .verdict_on_trial(domain, &it.among(&owners), Attempt::of(*right, topic));
+                }
+            });
+        }
+        if !engine.lacks_copies(self.rows.before) {
+            return answer;
+        }
+        (self.labels.denial, self.strained) = (None, None);
+        self.topic.invalid.clear();
+        Err(Refusal::AskOwners)
     }
 
     /// The requester, with the identity that its request has brought.

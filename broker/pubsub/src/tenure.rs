@@ -6,10 +6,13 @@
 
 use super::config::{AccessModel, Config};
 use super::evaluation::{Evaluation, Node};
-use super::rows::{Affiliation, TenureRow};
+use super::rows::{Affiliation, NodeRow, TenureRow, node_key};
 use heronry_broker_engine::engine::rights::notifications::topic_of;
 use heronry_broker_engine::engine::rights::{Facts, Target, may_write};
-use heronry_broker_engine::policy::{Action, Owners};
+use heronry_broker_engine::link::address::{NodeAddress, NodeId};
+use heronry_broker_engine::policy::{Action, NodeReliance, Owners, pin_copy};
+use heronry_broker_engine::rows::read_row;
+use heronry_rows::Rows;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::StanzaError;
 
@@ -41,7 +44,7 @@ impl Evaluation<'_> {
     ///
     /// # Errors
     /// `forbidden` unless the requester owns that thing: a guest could keep the owner and the thing out.
-    pub(super) fn tenure_by(&self, things: &[BareJid]) -> Result<Option<Box<TenureRow>>, StanzaError> {
+    pub(super) fn tenure_by(&mut self, things: &[BareJid]) -> Result<Option<Box<TenureRow>>, StanzaError> {
         let owners = self.owners();
         let is_own = |thing: &&BareJid| {
             owners
@@ -56,6 +59,8 @@ impl Evaluation<'_> {
         let text = "only the owner of a thing configures the nodes of its topics";
         let _permit = may_write(&self.facts(), &self.requester(), (), &target)
             .map_err(|denial| denial.error().with_text(text))?;
+        let slot = self.own_slot();
+        pin_copy(&mut self.rows, slot, self.config, thing.as_str())?;
         Ok(Some(Box::new(TenureRow {
             thing: thing.to_string(),
             has_ended: false,
@@ -114,6 +119,28 @@ impl Evaluation<'_> {
     }
 
     fn owners(&self) -> Owners<'_> {
-        Owners::new(self.rows.before, self.own_slot(), self.config)
+        Owners::new(self.rows.before, self.own_slot(), self.config).noting(self.needs)
     }
+}
+
+/// What a node needs of the copies of owners, by its key in the shard's list of nodes after the table.
+///
+/// # Errors
+/// Its row cannot be read.
+pub fn node_reliance(rows: &dyn Rows, listed: &[u8]) -> Result<Option<NodeReliance>, StanzaError> {
+    let names = std::str::from_utf8(listed).ok().and_then(|it| it.split_once('\0'));
+    let address =
+        names.and_then(|(service, node)| Some(NodeAddress::new(BareJid::parse(service).ok()?, NodeId::new(node)?)));
+    let Some(address) = address.filter(|address| !address.is_of_account()) else {
+        return Ok(None);
+    };
+    Ok(read_row::<NodeRow>(rows, &node_key(&address))?.map(|row| {
+        let is_aggregator = row.config.as_ref().is_some_and(Config::is_aggregator);
+        NodeReliance {
+            topic: topic_of(&address).into_owned(),
+            created: row.incarnation,
+            tenure: row.tenure.filter(|it| !it.has_ended).map(|it| it.thing),
+            reader: is_aggregator.then(|| row.reader.map_or(row.creator, |reader| reader.address)),
+        }
+    }))
 }

@@ -91,4 +91,6 @@ pub(crate) static FUNCTIONS: ServiceFunctions = ServiceFunctions {
     search_devices: things::search_devices,
     command_denial: things::command_denial,
     is_withdrawn: things::is_withdrawn,
+    node_reliance: pubsub::node_reliance,
+    things_naming: things::things_naming,
 };

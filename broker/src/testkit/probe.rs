@@ -31,6 +31,11 @@ pub fn cached_subscriptions(shard: &Shard) -> usize {
     shard.services().mqtt.sessions.cached_subscriptions()
 }
 
+/// Whether the shard's leader has yet to read some of its exclusions.
+pub fn has_unread_exclusions(shard: &Shard) -> bool {
+    shard.engine.has_unread_exclusions()
+}
+
 /// Takes the next time from the shard's clock.
 pub fn stamp(shard: &mut Shard, io: &Io<'_>) -> Timestamp {
     shard.engine.stamp(io)

@@ -40,6 +40,7 @@ pub use row::is_row;
 
 pub use shard::commands::{answer_filters, attempts_awaited, is_withdrawn, why_withheld};
 pub use shard::profiles::{ProfilePublish, command_denial, has_profile, may_still_command, thing_hears};
+pub use shard::sharing::things_naming;
 pub use shard::{Task, Things, ThingsService};
 
 type Result<T> = std::result::Result<T, heronry_xmpp::stanza::StanzaError>;

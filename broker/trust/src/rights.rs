@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::evaluation::{Asker, Evaluation, term};
 use super::{Result, waiting};
+use heronry_broker_engine::engine::owners::not_known_yet;
 use heronry_broker_engine::levels;
 use heronry_broker_engine::link::ShardId;
 use heronry_broker_engine::link::mqtt::queue;
 use heronry_broker_engine::link::trust::{
     Change, CheckRoles, CheckThings, Step, ThingRight, ThingsChange, TopicsChange,
 };
-use heronry_broker_engine::policy::{Owners, Subject, stem_of};
+use heronry_broker_engine::policy::{Need, Owners, Subject, stem_of};
 use heronry_broker_engine::rows::at_most;
 use heronry_xmpp::stanza::StanzaError;
 use heronry_xmpp::xep::iot::NodeRef;
@@ -56,6 +57,10 @@ pub(super) fn are_checked(cx: &mut Evaluation<'_>, asker: &Asker, terms: &Terms,
                 cx.domain
             ));
         };
+        // Any shard may have to ask what the grantor passes on.
+        if cx.engine.lacks(Need::Account(grantor.to_owned()), cx.rows.before) {
+            return Err(not_known_yet());
+        }
         if !rules.may_grant(grantor, &filter, &owners) {
             return refuse(format!(
                 "no access rule lets {grantor} read `{filter}` by its name or as an owner, whatever its roles"

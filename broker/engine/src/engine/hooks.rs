@@ -49,7 +49,14 @@ pub struct ServiceFunctions {
     pub command_denial: fn(&Engine, BareJid, &BareJid, &str, &Io<'_>) -> Option<super::rights::Denial>,
     /// Whether a stanza that has waited for a session is a command that must no longer be sent.
     pub is_withdrawn: fn(&Engine, &Stanza, &Io<'_>) -> bool,
+    /// What a node relies on, by its key in [`Table::PubsubNodeOfShard`] after the table; `None` if it is gone.
+    pub node_reliance: fn(&dyn heronry_rows::Rows, &[u8]) -> Result<Option<crate::policy::NodeReliance>, StanzaError>,
+    /// The things of a shard whose rows name an account, from a place in the index on, and at most so many.
+    pub things_naming: fn(&dyn heronry_rows::Rows, crate::tables::OwnSlot, &str, &[u8], usize) -> IndexedThings,
 }
+
+/// Things, each after its place in the index of things.
+pub type IndexedThings = Result<Vec<(heronry_rows::Key, BareJid)>, StanzaError>;
 
 /// The state of all services.
 pub trait Hooks: Default {

@@ -432,6 +432,8 @@ impl<H: Hooks> Router<'_, H> {
                 self.engine.review_connections(self.hooks.client_index(), io);
 
                 self.engine.tick_components(io);
+                self.engine.tick_owners(io);
+                self.engine.read_more_exclusions(io);
                 self.perform_ready(io);
                 self.services().tick(io);
                 if !self.engine.restoring {

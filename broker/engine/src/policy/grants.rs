@@ -8,10 +8,10 @@ use prost::Message;
 use super::trie::Edge;
 use super::{Action, Kept, Owners, Rules, Subject, Verdict};
 use crate::link::trust::{Change, TopicsChange};
-use crate::rows::{EvaluationRows, read_row};
+use crate::rows::{EvaluationRows, decode, read_row};
 use crate::tables::{OwnSlot, Table, shard_key};
 use heronry_mqtt::topic;
-use heronry_rows::Key;
+use heronry_rows::{Key, Value};
 use heronry_xmpp::stanza::StanzaError;
 
 /// The first levels of a filter that are in the key of its row, at most.
@@ -47,6 +47,12 @@ impl GrantedLevels {
     pub(crate) fn key(slot: OwnSlot) -> Key {
         shard_key(Table::TopicGrant, slot, &[])
     }
+}
+
+/// The accounts that give the grants in a row.
+pub(crate) fn grantors_in(row: Value) -> Result<Vec<String>, StanzaError> {
+    let row: GrantsRow = decode(row)?;
+    Ok(row.grants.into_iter().map(|grant| grant.grantor).collect())
 }
 
 /// The levels of a filter before its first wildcard.

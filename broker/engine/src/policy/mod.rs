@@ -15,6 +15,7 @@ mod formats;
 mod grants;
 mod interning;
 mod labels;
+mod needs;
 mod overlap;
 mod owners;
 mod requests;
@@ -37,15 +38,17 @@ use heronry_payload::Readers;
 
 pub use self::asking::Attempt;
 pub use self::formats::InvalidPayload;
-pub(crate) use self::grants::GrantedLevels;
 pub use self::grants::stem_of;
+pub(crate) use self::grants::{GrantedLevels, grantors_in};
 use self::interning::Interned;
 pub(crate) use self::labels::Holder;
 pub use self::labels::{Bounds, Catalogue, Label, LabelDenial, Level};
 pub use self::labels::{CLEARANCE, LABEL_BYTES_MAX, is_label_name};
-pub(crate) use self::owners::Kept;
+pub(crate) use self::needs::WideRow;
+pub use self::needs::{Need, Needs, NodeReliance, Widening, WideningStep};
 pub use self::owners::{Callers, Extent, OwnerRule, Owners, ThingAccess};
-pub use self::owners::{OwnersEffect, Relation};
+pub(crate) use self::owners::{CopyRow, Kept};
+pub use self::owners::{OwnersEffect, Relation, pin_copy};
 pub use self::rows::{
     CatalogueRow, LabelRow, PartyKind, PartyRow, PolicyRequest, PolicyRow, RuleRow, TopicLabelsRow, TopicsRow,
 };

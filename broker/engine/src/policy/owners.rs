@@ -1,4 +1,4 @@
-//! Owners of things as access rules know them: each shard has a copy of who owns a thing, and whom its rules allow
+//! Owners of things as access rules know them: a shard has copies of who owns a thing, and whom its rules allow
 //! (`docs/decisions/0047-rights-of-owners.md`).
 
 use std::cell::RefCell;
@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use prost::Message;
 
 use super::subject::Party;
-use super::{HeldRoles, Subject};
+use super::{HeldRoles, Need, Needs, Subject, Widening};
 use crate::config::Config;
 use crate::rows::{EvaluationRows, read_row};
 use crate::tables::{OwnSlot, Table, shard_key};
@@ -113,6 +113,15 @@ pub struct OwnersEffect {
     /// Accounts whose shared roles have changed. Not below feature level 23.
     #[prost(message, repeated, tag = "3")]
     pub holders: Vec<HeldRoles>,
+    /// Things of the receiving shard that the sender asks for. This and the following are not below feature level 31.
+    #[prost(string, repeated, tag = "4")]
+    pub wanted: Vec<String>,
+    /// The receiver has asked for `things`, and so keeps them.
+    #[prost(bool, tag = "5")]
+    pub is_answer: bool,
+    /// A step in giving all shards the things of an account.
+    #[prost(message, optional, tag = "6")]
+    pub widening: Option<Widening>,
 }
 
 /// The kinds of rows in [`Table::ThingAccessCopy`]. The numbers are on disk.
@@ -130,6 +139,10 @@ pub(crate) enum Kept {
     Roles = 4,
     /// (domain, role, account): it has that role.
     Holder = 5,
+    /// (account): a [`WideRow`](super::WideRow).
+    Wide = 6,
+    /// (account): it is of this shard, and is being made wide.
+    Widening = 7,
 }
 
 impl Kept {
@@ -141,14 +154,29 @@ impl Kept {
 
 /// A shard's copy. Its times are that shard's.
 #[derive(Clone, PartialEq, Message)]
-struct CopyRow {
+pub(crate) struct CopyRow {
     #[prost(message, required, tag = "1")]
-    access: ThingAccess,
+    pub(crate) access: ThingAccess,
     /// As [`ThingAccess::since`].
     #[prost(uint64, tag = "2")]
-    since: u64,
+    pub(crate) since: u64,
     #[prost(uint64, tag = "3")]
     arrived: u64,
+    /// While this is the number of shards, the shard keeps the copy even if it names none of its accounts.
+    #[prost(uint32, tag = "4")]
+    pub(crate) pin: u32,
+}
+
+/// Has a shard keep its copy of a thing, if it has one, for as long as the thing has an owner.
+///
+/// # Errors
+/// The row cannot be read.
+pub fn pin_copy(rows: &mut EvaluationRows<'_>, slot: OwnSlot, config: &Config, thing: &str) -> Result<(), StanzaError> {
+    let (key, pin) = (Kept::Copy.key(slot, thing), config.map.shards().into());
+    if let Some(copy) = rows.read::<CopyRow>(&key)?.filter(|copy| copy.pin != pin) {
+        rows.put(key, &CopyRow { pin, ..copy });
+    }
+    Ok(())
 }
 
 /// An account to which copies give a right. They do so only if they are not older than this row, so deleting it takes
@@ -170,6 +198,8 @@ pub struct Owners<'a> {
     pub(super) has_contracts: bool,
     /// Gets a sentence about the last thing that a decision has looked at.
     pub(crate) finding: Option<&'a RefCell<String>>,
+    /// Gets the things that have no copy here.
+    pub(super) needs: Option<&'a Needs>,
 }
 
 impl std::fmt::Debug for Owners<'_> {
@@ -188,7 +218,16 @@ impl<'a> Owners<'a> {
             slot,
             has_contracts,
             finding,
+            needs: None,
         }
+    }
+
+    /// The same for a decision that can wait for the copies which it misses.
+    #[inline]
+    #[must_use]
+    pub const fn noting(mut self, needs: Option<&'a Needs>) -> Self {
+        self.needs = needs;
+        self
     }
 
     /// Whether an account has a relation to a thing, which the policy's rule in this line asks.
@@ -244,7 +283,7 @@ impl<'a> Owners<'a> {
         rule.filter(|rule| !rule.names_account() || self.counts(account, copy))
     }
 
-    /// The time from which a thing's values are its owner's, by this shard's clock; `None` if it has no owner.
+    /// The time from which a thing's values are its owner's, by this shard's clock; `None` without a copy.
     pub fn owned_since(&self, thing: &str) -> Option<u64> {
         self.copy(thing).map(|copy| copy.since)
     }
@@ -255,7 +294,11 @@ impl<'a> Owners<'a> {
     }
 
     fn copy(&self, thing: &str) -> Option<CopyRow> {
-        read_row(self.rows, &Kept::Copy.key(self.slot, thing)).ok()?
+        let copy = read_row(self.rows, &Kept::Copy.key(self.slot, thing)).ok()?;
+        if let (None, Some(needs)) = (&copy, self.needs) {
+            needs.note(Need::Thing(thing.to_owned()));
+        }
+        copy
     }
 
     /// Whether the account that a copy names has not been removed since.
@@ -266,7 +309,15 @@ impl<'a> Owners<'a> {
 }
 
 impl ThingAccess {
-    /// Replaces a shard's copy at the time `now`, or deletes it if there is no owner.
+    /// That of a thing which has no owner.
+    pub fn without_owner(thing: &str) -> Self {
+        Self {
+            thing: thing.to_owned(),
+            ..Self::default()
+        }
+    }
+
+    /// Replaces a shard's copy at the time `now`. It is deleted if there is no owner or no [`pin`](CopyRow::pin).
     ///
     /// # Errors
     /// A row cannot be read.
@@ -274,8 +325,8 @@ impl ThingAccess {
         &self,
         rows: &mut EvaluationRows<'_>,
         slot: OwnSlot,
-        now: u64,
-        is_taken_over: bool,
+        (now, is_taken_over): (u64, bool),
+        pin: Option<u32>,
     ) -> Result<(), StanzaError> {
         let key = Kept::Copy.key(slot, &self.thing);
         let mut since = if is_taken_over { now } else { self.since };
@@ -295,16 +346,24 @@ impl ThingAccess {
             }
             rows.delete(key.clone());
         }
-        if self.owner.is_empty() {
+        let Some(pin) = pin.filter(|_| !self.owner.is_empty()) else {
             return Ok(());
-        }
+        };
         for key in self.named(slot) {
             let mut row = rows.read(&key)?.unwrap_or(NamedRow { since: now, copies: 0 });
             row.copies += 1;
             rows.put(key, &row);
         }
         let (access, arrived) = (self.clone(), now);
-        rows.put(key, &CopyRow { access, since, arrived });
+        rows.put(
+            key,
+            &CopyRow {
+                access,
+                since,
+                arrived,
+                pin,
+            },
+        );
         Ok(())
     }
 

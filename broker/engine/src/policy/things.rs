@@ -89,6 +89,17 @@ impl Place {
 }
 
 impl Rules {
+    /// For each place of `${thing}`, the levels of a topic up to the one with this name; `None` if an earlier level varies.
+    pub(crate) fn stems_of_thing(&self, name: &str) -> impl Iterator<Item = Option<String>> {
+        self.places.iter().map(move |place| {
+            let mut stem = String::new();
+            for level in place.filter.split('/').take(place.level) {
+                stem.extend([Some(level).filter(|level| *level != "+")?, "/"]);
+            }
+            Some(stem + &place.before + name + &place.after)
+        })
+    }
+
     /// A rule below this root that is for the party because of the thing that a topic names.
     pub(super) fn rule_by_thing(&self, root: NodeId, party: &Party<'_>, topic: &[u8]) -> Option<Entry> {
         let owners = party.owners.filter(|_| self.trie.has_edge(root, Edge::Relation))?;

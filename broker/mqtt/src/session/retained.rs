@@ -289,7 +289,7 @@ impl MqttService<'_> {
     ) {
         self.mqtt
             .sessions
-            .hide_former_values(self.engine.config(), frame_ref.client(), &read.filter, &mut reply);
+            .hide_former_values(&self.engine.facts(io), frame_ref.client(), &read.filter, &mut reply);
         let Some(retrieval) = self.mqtt.sessions.retrieval_of(&frame_ref) else {
             return;
         };

@@ -17,7 +17,9 @@ use heronry_broker_engine::engine::{Config, Engine, Io, Transaction};
 use heronry_broker_engine::identity::{Identity, SessionIdentity};
 use heronry_broker_engine::levels;
 use heronry_broker_engine::link::mqtt::fleet::FleetRow;
-use heronry_broker_engine::link::mqtt::peer::{Deliver, HandOn, PeerBody, Publication, Reply, Share, account_of};
+use heronry_broker_engine::link::mqtt::peer::{
+    Deliver, HandOn, PeerBody, Publication, Reply, Share, Version, account_of,
+};
 use heronry_broker_engine::link::mqtt::things::{Attempt, Commanded, Outcome};
 use heronry_broker_engine::link::mqtt::{Connect, LABEL_DENIED, Message};
 use heronry_broker_engine::policy::{Action, Label, Level, Owners, Policy, Subject};
@@ -65,8 +67,7 @@ struct Offer<'a> {
     audience: Audience<'a>,
     /// As in [`Content::mqtt_message`].
     standing: &'a [u32],
-    /// It is from before the owner of the thing that its topic names.
-    is_former: bool,
+    age: Age<'a>,
     /// The address that has sent it as a 1:1 message.
     sender: Option<&'a Jid>,
     /// What the things service sets with it, if it has waited.
@@ -90,14 +91,18 @@ impl Client {
         io: &mut Io<'_>,
     ) -> Result<ReadPermit<'n, &'d Publication>, Denial> {
         let publication = &deliver.publication;
-        let mut shares = deliver.members.iter().filter_map(|member| member.share.as_ref());
+        let shares = deliver.members.iter().filter_map(|member| member.share.as_ref());
+        let former = shares.filter(|share| deliver.is_for_members && share.is_former);
+        let age = |share: &Share| age_of_former(&publication.topic, share.at, share.is_undated);
         let offer = Offer {
             topic: Some(&publication.topic),
             message: publication.messages.first(),
             publisher: deliver.publisher(),
             audience: Audience::Accounts(&deliver.readers),
             standing: &deliver.readers.standing,
-            is_former: deliver.is_for_members && shares.any(|share| share.is_former),
+            age: former
+                .min_by_key(|share| (share.is_undated, share.at))
+                .map_or(Age::Live, age),
             sender: None,
             commands: &[],
         };
@@ -155,7 +160,7 @@ impl Client {
                 _ => Audience::All,
             },
             // Its age was checked before it became a row.
-            is_former: false,
+            age: Age::Live,
         };
         self.may_read(engine, (name, object), &offer, asking, io)
     }
@@ -177,7 +182,7 @@ impl Client {
             name,
             (offer.topic, offer.sender),
             (offer.audience, offer.standing),
-            offer.topic.filter(|_| offer.is_former).map_or(Age::Live, Age::Former),
+            offer.age,
             label.as_ref(),
             command
                 .and_then(|topic| unwanted_command(engine, name, (offer.publisher, topic), io))
@@ -194,6 +199,15 @@ impl Client {
             count_label(engine, &reader, Passage::Reading(&message.topic), message);
         }
         Ok(permit)
+    }
+}
+
+/// The age of a value that the shard of its qualified topic has not found to be of the thing's present owner.
+const fn age_of_former(topic: &str, at: u64, is_undated: bool) -> Age<'_> {
+    if is_undated {
+        Age::Undated(topic, at)
+    } else {
+        Age::Former(topic)
     }
 }
 
@@ -319,20 +333,20 @@ pub(super) fn label_by_policy(config: &Config, name: &str, message: &Message) ->
 
 impl Sessions {
     /// Takes the retained values from before a thing's owner out of a page, unless the client may read them anyway.
-    pub(super) fn hide_former_values(&self, config: &Config, name: &str, filter: &str, page: &mut Reply) {
+    pub(super) fn hide_former_values(&self, facts: &Facts<'_>, name: &str, filter: &str, page: &mut Reply) {
         if !page.versions.iter().any(|version| version.is_former) {
             return;
         }
-        let reads = |value: &Message| {
+        let reads = |value: &Message, version: &Version| {
             let topic = [account_of(filter), "/", &value.topic].concat();
-            let (facts, check) = (Facts::without_rows(config), ReadCheck::Age(Age::Former(&topic)));
+            let check = ReadCheck::Age(age_of_former(&topic, version.at, version.is_undated));
             self.clients.is_awake_and(name, |client| {
-                rights::check_read(&facts, &client.party(name), check).is_ok()
+                rights::check_read(facts, &client.party(name), check).is_ok()
             })
         };
         let values = std::mem::take(&mut page.retained).into_iter();
         let values = values.zip(std::mem::take(&mut page.versions));
-        let shown = values.filter(|(value, version)| !version.is_former || reads(value));
+        let shown = values.filter(|(value, version)| !version.is_former || reads(value, version));
         (page.retained, page.versions) = shown.unzip();
     }
 }

@@ -9,7 +9,7 @@ use super::directed_presence::DIRECTED_PRESENCE;
 use super::evicting::Evicting;
 use super::relations::{Known, Whom};
 use crate::order_by::OrderReading;
-use crate::rules::Governed;
+use crate::rules::{Governed, is_enforced};
 use crate::types::Types;
 use crate::{
     Action, Evaluation, Listing, Merging, NodeEffect, PubsubService, Question, Refusal, Verdict, chaining, event_key,
@@ -18,6 +18,7 @@ use crate::{
 use heronry_broker_engine::devices::{Incident, Protocol};
 use heronry_broker_engine::engine::account::disco;
 use heronry_broker_engine::engine::account::roster::relation::RosterRelation;
+use heronry_broker_engine::engine::owners::Waiter;
 use heronry_broker_engine::engine::rights::Party;
 use heronry_broker_engine::engine::scans::Subject;
 use heronry_broker_engine::engine::session::Receipt;
@@ -25,6 +26,7 @@ use heronry_broker_engine::engine::{Engine, Event, Io, Output, Transaction};
 use heronry_broker_engine::link::address::NodeAddress;
 use heronry_broker_engine::link::pubsub::{Notify, PubsubEffect};
 use heronry_broker_engine::link::{Durable, Forward};
+use heronry_broker_engine::policy::Need;
 use heronry_broker_engine::topic_index::unqualified;
 use heronry_rows::{Rows, Value};
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -35,6 +37,9 @@ use heronry_xmpp::xml::Element;
 impl PubsubService<'_> {
     /// A stanza for a pubsub service, for nodes of this shard.
     pub(crate) fn service_forwarded(&mut self, receipt: Receipt, mut forward: Forward, io: &mut Io<'_>) {
+        if self.engine.awaits_copies_for(forward.session) {
+            return self.engine.wait_for_copies(Waiter::request(receipt, forward), io);
+        }
         let from = forward.stanza.from.as_ref().map(Jid::to_bare);
         let reply = match self.asked(&mut forward) {
             // Nodes would still take the sender for the removed account that had its address.
@@ -57,6 +62,14 @@ impl PubsubService<'_> {
             return;
         };
         let (now, config) = (self.engine.stamp(io), Arc::clone(self.engine.config()));
+        if config.policies.name_things()
+            && is_enforced(&config, &service)
+            && self
+                .engine
+                .lacks(Need::ThingsOf(origin.bare_str().to_owned()), &self.engine.rows(io))
+        {
+            return self.engine.wait_for_copies(Waiter::request(receipt, request), io);
+        }
         let listing =
             Listing::new(question, origin, service, self.engine.own_slot(), now, config).by(&request.identity);
         self.engine.scan(receipt, request, Box::new(listing), io);
@@ -133,6 +146,7 @@ impl PubsubService<'_> {
         let mut governed = Governed::at(self.engine.config(), &address.service, &origin, &forward.identity);
         let request = |evaluation: &mut Evaluation<'_>| {
             evaluation.governed = governed.take();
+            evaluation.note_needs();
             evaluation.labels.identity = forward.identity.clone();
             evaluation.relatives = known.relatives.clone();
             evaluation.topic.things = known.things.clone();
@@ -140,13 +154,14 @@ impl PubsubService<'_> {
             evaluation.order = known.order.clone();
             let answer = evaluate(evaluation, &stanza, forward.query.as_deref());
             let answer = evaluation.unless_retained(answer);
+            let answer = evaluation.unless_lacking(answer);
             governed = evaluation.governed.take();
             replies = std::mem::take(&mut evaluation.replies);
             has_surplus = evaluation.has_surplus;
             answer
         };
         let answer = self.at_node_knowing(&mut transaction, &address, &origin, &known.relations, io, request);
-        if let Some(governed) = &governed {
+        if let Some(governed) = governed.filter(|_| !matches!(answer, Err(Refusal::AskOwners))) {
             governed.record(self.engine, &origin, io);
         }
         let reply = match answer {
@@ -159,6 +174,7 @@ impl PubsubService<'_> {
             Err(Refusal::AskThing(thing, role)) => {
                 return self.query_relation(receipt, forward, address, known, Whom::Thing(thing, role), io);
             }
+            Err(Refusal::AskOwners) => return self.engine.wait_for_copies(Waiter::request(receipt, forward), io),
             Err(Refusal::AskQuota) => return self.node_asked(receipt, forward, address, known, io),
             Err(Refusal::ReadOrder(reading)) => {
                 let order = Box::new(ItemOrder { address, reading });
@@ -302,7 +318,10 @@ impl PubsubService<'_> {
             NodeEffect::Durable(_, PubsubEffect::Grant { .. })
                 if self.engine.feature_level() < heronry_broker_engine::levels::PEP => {}
             NodeEffect::Durable(shard, effect) => self.enqueue_pubsub_effect(transaction, shard, effect, io),
-            NodeEffect::ReadAs(account) => self.engine.request_delegation(transaction, &account, io),
+            NodeEffect::ReadAs(account) => {
+                self.engine.widen(transaction, &account, io);
+                self.engine.request_delegation(transaction, &account, io);
+            }
             NodeEffect::Exclude(shard, exclusion) => {
                 self.engine
                     .enqueue_effect(transaction, shard, Durable::Exclusion(Box::new(exclusion)), io);

@@ -264,11 +264,12 @@ impl PubsubService<'_> {
             let sequencer = is_recent.then(|| sequencer.unwrap_or_else(own));
             let (config, rows) = (self.engine.config(), self.engine.rows(io));
             let since = || config.owned_since(&Owners::new(&rows, self.engine.own_slot(), config), topic);
-            let is_former = config.policies.name_things() && since().is_none_or(|since| at < since);
+            let since = config.policies.name_things().then(since);
             page.versions.push(Version {
                 at,
                 sequencer,
-                is_former,
+                is_former: since.is_some_and(|since| since.is_none_or(|since| at < since)),
+                is_undated: since == Some(None) && self.engine.may_lack_copies(),
                 is_by_office,
                 is_by_rules,
             });

@@ -335,16 +335,16 @@ impl PubsubService<'_> {
             return self.engine.count_loss(Loss::MqttSharedMember, former, lost, io);
         };
         let has_returned = client == former;
-        let is_former = self.engine.config().policies.name_things() && {
+        let since = self.engine.config().policies.name_things().then(|| {
             let rows = self.engine.rows(io);
             let owners =
                 heronry_broker_engine::policy::Owners::new(&rows, self.engine.own_slot(), self.engine.config());
-            let since = self.engine.config().owned_since(&owners, topic);
-            since.is_none_or(|since| share.at < since)
-        };
+            self.engine.config().owned_since(&owners, topic)
+        });
         let share = Some(Share {
             has_returned,
-            is_former,
+            is_former: since.is_some_and(|since| since.is_none_or(|since| share.at < since)),
+            is_undated: since == Some(None) && self.engine.may_lack_copies(),
             ..share.clone()
         });
         let (to, member) = (

@@ -22,6 +22,7 @@ mod leases;
 mod offices;
 mod operators;
 mod order;
+mod owner_copies;
 mod owners;
 mod policy;
 mod queues;

@@ -14,7 +14,7 @@ use heronry_broker::shard::{Administer, Administered};
 use heronry_broker::testkit::{Fault, Seed};
 use heronry_xmpp::xml::CLIENT;
 
-const POLICY: &str = "allow publish,subscribe who=* topics=d/${account}/#
+pub(super) const POLICY: &str = "allow publish,subscribe who=* topics=d/${account}/#
     allow subscribe who=thing:reader topics=d/${thing}/#,s/dev-${thing}.x except_topics=d/${thing}/private
     allow publish,message who=thing:controller topics=d/${thing}/set to=${thing}
     allow subscribe who=thing:owner topics=d/${thing}/private
@@ -25,10 +25,10 @@ const POLICY: &str = "allow publish,subscribe who=* topics=d/${account}/#
 
 const REGISTRY: &str = "xmlns='urn:xmpp:iot:discovery'";
 const RULES: &str = "xmlns='urn:heronry:things:rules:0'";
-const DONE: &str = "type='result'";
-const DENIED: &str = "the access rules do not allow";
+pub(super) const DONE: &str = "type='result'";
+pub(super) const DENIED: &str = "the access rules do not allow";
 
-fn element(xml: &str) -> Element {
+pub(super) fn element(xml: &str) -> Element {
     Element::parse_in(xml, &Limits::trusted(), &StreamPrefixes::client()).unwrap()
 }
 
@@ -55,12 +55,12 @@ fn await_result(world: &mut World, user: &str) {
 }
 
 #[track_caller]
-fn request(world: &mut World, user: &str, payload: &str) {
+pub(super) fn request(world: &mut World, user: &str, payload: &str) {
     send(world, user, payload);
     await_result(world, user);
 }
 
-fn claim(world: &mut World, owner: &str, thing: &str) {
+pub(super) fn claim(world: &mut World, owner: &str, thing: &str) {
     let key = format!("<str name='KEY' value='{thing}'/>");
     request(world, thing, &format!("<register {REGISTRY}>{key}</register>"));
     request(world, owner, &format!("<mine {REGISTRY}>{key}</mine>"));
@@ -75,13 +75,13 @@ fn begin_disowning(world: &mut World, owner: &str) {
     world.say(&desk("bob"), &element(&consent));
 }
 
-fn disown(world: &mut World, owner: &str) {
+pub(super) fn disown(world: &mut World, owner: &str) {
     begin_disowning(world, owner);
     await_result(world, owner);
 }
 
 /// A rule about Bob, for Cy unless its children say otherwise.
-fn rule(action: &str, allows: bool, children: &str) -> String {
+pub(super) fn rule(action: &str, allows: bool, children: &str) -> String {
     let attributes = format!("jid='bob@example.org' remoteJid='cy@example.org' result='{allows}'");
     format!("<can{action}Rule {RULES} {attributes}>{children}</can{action}Rule>")
 }
@@ -123,7 +123,7 @@ fn reads(world: &mut World, user: &str) -> bool {
     explained(world, user, Action::Subscribe, "d/bob/state").0
 }
 
-fn remove_account(world: &mut World, user: &str) {
+pub(super) fn remove_account(world: &mut World, user: &str) {
     let account = desk(user).bare();
     let shard = world.shard_of(&account);
     assert_eq!(insist(world, shard, &Administer::Delete(account)), Administered::Done);
@@ -514,7 +514,7 @@ fn a_group_hands_the_buyer_nothing_of_the_seller() {
 
 /// Whether the lamp gets an account's command, with each quality of service and by `policy explain`.
 #[track_caller]
-fn commands(world: &mut World, user: &str) -> bool {
+pub(super) fn commands(world: &mut World, user: &str) -> bool {
     let (lamp, client) = (world.client("bob/lamp"), world.client(&format!("{user}/c")));
     world.subscribe(lamp, "d/bob/set", options(1));
     world.got(lamp);
@@ -527,7 +527,7 @@ fn commands(world: &mut World, user: &str) -> bool {
     all[0]
 }
 
-fn sell(world: &mut World) {
+pub(super) fn sell(world: &mut World) {
     disown(world, "ann");
     claim(world, "dan", "bob");
 }

@@ -468,3 +468,33 @@ fn a_stored_message_goes_only_if_no_role_of_its_sender_could_allow_it() {
         assert!(heard.contains("<received "), "{rules}");
     }
 }
+
+#[test]
+fn a_new_leader_obeys_the_exclusions_that_it_has_not_read_yet() {
+    let topics = Vec::from_iter((0..60).map(|number| format!("t{number}")));
+    let mut world = with_backlog(&Vec::from_iter(topics.iter().map(String::as_str)), |_| ());
+    topics
+        .iter()
+        .for_each(|topic| affiliate(&mut world, topic, "dan", "outcast"));
+    let shard = world.shard_of(&desk("dan").bare());
+    world.calm();
+    world.fault(Fault::Leader {
+        shard,
+        keep_messages: true,
+        keep_batches: true,
+    });
+    world.drain();
+    assert!(
+        world
+            .each_shard()
+            .any(heronry_broker::testkit::probe::has_unread_exclusions)
+    );
+    affiliate(&mut world, "t7", "dan", "none");
+    assert_eq!(received(&mut world), [60, 60, 1]);
+    world.sleep(1);
+    assert!(
+        !world
+            .each_shard()
+            .any(heronry_broker::testkit::probe::has_unread_exclusions)
+    );
+}

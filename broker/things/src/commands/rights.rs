@@ -7,9 +7,10 @@ use crate::provisioning::standing::{self, Standing};
 use crate::provisioning::{denied, is_unrestricted, rights_at};
 use heronry_broker_engine::commands::Order;
 use heronry_broker_engine::devices::Cause;
+use heronry_broker_engine::engine::owners::not_known_yet;
 use heronry_broker_engine::engine::rights::Delegation;
 use heronry_broker_engine::identity::Identity;
-use heronry_broker_engine::policy::{self, Owners, Subject, Verdict};
+use heronry_broker_engine::policy::{self, Need, Owners, Subject, Verdict};
 use heronry_mqtt::topic;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::Condition;
@@ -81,7 +82,15 @@ fn check_topics(cx: &Evaluation<'_>, (order, identity): (&Order, Option<&Identit
         (policy::Action::Subscribe, Action::Read, answer),
     ];
     for (action, right, name) in uses.into_iter().filter(|(.., name)| topic::is_name(name)) {
-        let is_allowed = match config.verdict(&sender, action, &format!("{service}/{name}")) {
+        let topic = format!("{service}/{name}");
+        let names_another = || config.things_named_by(&topic).iter().any(|thing| *thing != cx.home);
+        let is_allowed = match config.verdict(&sender, action, &topic) {
+            // The sender's right at that thing is asked about at each turn, so this shard has to follow all its things.
+            Verdict::Unmatched(_)
+                if names_another() && cx.engine.lacks(Need::Account(order.account.clone()), cx.rows.before) =>
+            {
+                return Err(not_known_yet());
+            }
             Verdict::Unmatched(_) => standing::of(cx, &query(right, order)?)? != Standing::None,
             verdict => verdict.permits(),
         };

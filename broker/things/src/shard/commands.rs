@@ -13,9 +13,11 @@ use crate::index::{By, IndexTerm};
 use crate::route::service_of;
 use crate::row::home_of;
 use crate::{Result, ThingsService};
-use heronry_broker_engine::browse::{Browsed, Search};
+
+use heronry_broker_engine::browse::{Browse, Browsed, Browsing, Search};
 use heronry_broker_engine::commands::{Request, What};
-use heronry_broker_engine::engine::{Engine, Io, Transaction};
+use heronry_broker_engine::engine::owners::Waiter;
+use heronry_broker_engine::engine::{Administer, Engine, Inspect, Io, Transaction};
 use heronry_broker_engine::link::mqtt::peer::{Publish, account_of};
 use heronry_broker_engine::link::mqtt::things::{Attempt, CommandReceipt, Outcome};
 use heronry_broker_engine::rows::{decode, unreadable};
@@ -118,6 +120,11 @@ impl ThingsService<'_> {
             (Some(_), Err(_)) => Err(StanzaError::item_not_found()),
             (None, _) => Err(StanzaError::feature_not_implemented()),
         };
+        if found.is_err() && self.engine.lacks_copies(&self.engine.rows(io)) {
+            let what = Some(Browse::Commands(request.clone()));
+            let again = Box::new(Administer::Inspect(Inspect::Browse(Browsing { what })));
+            return self.engine.wait_for_copies(Waiter::Operator(ticket, again), io);
+        }
         self.engine.answer_browse(Transaction::of_shard(), ticket, found, io);
     }
 

@@ -1,10 +1,10 @@
 //! Import of things in a shard: many are one batch, and one announcement to each shard.
 
 use super::ThingsService;
-use super::sharing::ANNOUNCED_BYTES_MAX;
 use crate::evaluation::Evaluation;
 use crate::registry::import;
 use heronry_broker_engine::browse::{Browsed, Registered, Registration, Registrations};
+use heronry_broker_engine::engine::owners::ANNOUNCED_BYTES_MAX;
 use heronry_broker_engine::engine::{Io, Transaction};
 use heronry_broker_engine::policy::OwnersEffect;
 use heronry_rows::Write;

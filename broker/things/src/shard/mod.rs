@@ -10,7 +10,7 @@ mod importing;
 pub(super) mod profiles;
 mod roles;
 mod rollouts;
-mod sharing;
+pub(super) mod sharing;
 mod tour;
 
 use std::sync::Arc;
@@ -32,6 +32,7 @@ use heronry_broker_engine::config::Subdomain;
 use heronry_broker_engine::devices::{Cause, Incident};
 use heronry_broker_engine::engine::Service;
 use heronry_broker_engine::engine::ServiceTask;
+use heronry_broker_engine::engine::owners::Waiter;
 use heronry_broker_engine::engine::rights::{Denial, DeviceRequest, Explained};
 use heronry_broker_engine::engine::scans::Subject;
 use heronry_broker_engine::engine::session::Receipt;
@@ -203,6 +204,11 @@ impl ThingsService<'_> {
             })
             .unwrap_or_else(Reply::Refused);
         if let Reply::Refused(error) = &reply {
+            if self.engine.lacks_copies(&self.engine.rows(io)) {
+                return self
+                    .engine
+                    .wait_for_copies(Waiter::request(receipt, forward.clone()), io);
+            }
             count_refusal(&request.stanza, error, io);
             if error.text == super::provisioning::denied().text {
                 let why = (Cause::DeniedByOwner, "");

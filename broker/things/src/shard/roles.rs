@@ -4,11 +4,11 @@
 use prost::Message as _;
 
 use super::ThingsService;
-use super::sharing::ANNOUNCED_BYTES_MAX;
 use crate::Result;
 use crate::index::after;
 use heronry_broker_engine::browse::Browsed;
 use heronry_broker_engine::engine::account::management::AccountRow;
+use heronry_broker_engine::engine::owners::ANNOUNCED_BYTES_MAX;
 use heronry_broker_engine::engine::{Io, Transaction};
 use heronry_broker_engine::policy::{FIRST_SHARD, HeldRoles, RoleSharing, SharedRoles};
 use heronry_broker_engine::rows::{at_most, decode, read_row, unreadable};

@@ -17,18 +17,17 @@ use crate::row::{home_of, node_key};
 use crate::{Result, ThingsService};
 use heronry_broker_engine::engine::account::management;
 use heronry_broker_engine::engine::account::management::AccountRow;
+use heronry_broker_engine::engine::hooks::IndexedThings;
+use heronry_broker_engine::engine::owners::ANNOUNCED_BYTES_MAX;
 use heronry_broker_engine::engine::session::Receipt;
 use heronry_broker_engine::engine::{Effect, Io, Transaction, owners};
 use heronry_broker_engine::link::Durable;
 use heronry_broker_engine::policy::{OwnersEffect, ThingAccess};
 use heronry_broker_engine::rows::{read_row, unreadable};
-use heronry_broker_engine::tables::Table;
-use heronry_rows::{Key, Rows as _, Write};
+use heronry_broker_engine::tables::{OwnSlot, Table};
+use heronry_rows::{Key, Rows, Write};
 use heronry_xmpp::stanza::{IqType, Kind, Stanza};
 use heronry_xmpp::xep::iot::NodeRef;
-
-/// Bytes of one announcement to all shards together, which are rows of one batch.
-pub(super) const ANNOUNCED_BYTES_MAX: usize = 512 << 10;
 
 /// Records that one tick looks at after their domain has become shared, and the bytes that it sends to each shard.
 const SLICE_RECORDS: usize = 512;
@@ -83,10 +82,7 @@ fn unannounced(cx: &Evaluation<'_>) -> Result<Option<ThingAccess>> {
     if announced.is_none() && !cx.engine.shares_owners_of(cx.home.domain()) {
         return Ok(None);
     }
-    let mut access = ThingAccess {
-        thing: cx.home.to_string(),
-        ..ThingAccess::default()
-    };
+    let mut access = ThingAccess::without_owner(cx.home.as_str());
     let is_there = |account: &str| !cx.engine.is_departing(account);
     let record = cx.get::<RecordRow>(&record_key(cx))?;
     let record = record.filter(|record| !record.owner.is_empty() && is_there(&record.owner) && is_there(&access.thing));
@@ -103,6 +99,17 @@ fn unannounced(cx: &Evaluation<'_>) -> Result<Option<ThingAccess>> {
         (access.rules, access.lacks_rules) = (Vec::new(), true);
     }
     Ok(Some(access).filter(|access| announced.as_ref() != Some(access)))
+}
+
+/// The things of a shard whose rows name an account, from a place in the index on, and at most `limit`.
+///
+/// # Errors
+/// When rows cannot be read.
+pub fn things_naming(rows: &dyn Rows, slot: OwnSlot, account: &str, from: &[u8], limit: usize) -> IndexedThings {
+    let prefix = IndexTerm::mention(account).prefix(slot);
+    let entries = rows.scan(&prefix, &[&prefix[..], from].concat(), limit);
+    let thing = |(entry, key): (Key, Key)| Ok((entry.slice(prefix.len()..), home_of(&key)?));
+    entries.map_err(unreadable)?.into_iter().map(thing).collect()
 }
 
 /// The key of the record of the home's device. The records of its nodes give no right to topics.

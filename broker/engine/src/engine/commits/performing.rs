@@ -187,6 +187,7 @@ impl<H: Hooks> Router<'_, H> {
 
             Effect::AfterEffects(after, answers) => self.hold_answer(after, *answers, io),
             Effect::ReleaseResult(key, is_late) => self.engine.release_result(key, is_late, io),
+            Effect::Sharing(task) => self.perform_sharing(*task, io),
             Effect::BringStored(session) => self.engine.bring_stored(session, io),
             Effect::RemoteReady(pair, at) => self.engine.remote_ready(&pair, at, io),
             Effect::RowWaits(session) => self.engine.row_waits(session, io),

@@ -119,6 +119,8 @@ pub enum Effect {
     AfterEffects(BTreeMap<ShardId, u64>, Box<(Self, Self)>),
     /// The iq result in this row is sent. `true`: it has waited too long, and an error takes its place.
     ReleaseResult(Key, bool),
+    /// Work on the copies of owners goes on.
+    Sharing(Box<crate::engine::owners::SharingTask>),
     /// The account's stored messages are committed, and are to be delivered to this session.
     BringStored(SessionId),
     /// The stanza with this stamp in the queue of a pair may leave for the other server.

@@ -126,7 +126,7 @@ impl<H: Hooks> Router<'_, H> {
             Durable::Stanza(stanza) => self.route_durable(&mut transaction, stanza, io),
             Durable::Registration(effect) => self.registrar().registration_arrives(&mut transaction, &effect, io),
 
-            Durable::Owners(effect) => self.engine.owners_arrive(&mut transaction, &effect, io),
+            Durable::Owners(effect) => self.engine.owners_arrive(&mut transaction, from, &effect, io),
             Durable::Exclusion(exclusion) => self.engine.exclusion_arrives(&mut transaction, *exclusion, io),
             Durable::Delegation(effect) => self.engine.delegation_arrives(&mut transaction, *effect, io),
             Durable::Gone(account) => {

@@ -28,17 +28,28 @@ pub enum Migration {
     Subscriptions = 1,
     /// The index of MQTT sessions.
     Sessions = 2,
+    /// The marks on the copies of owners that a shard needs. It begins again after a split or a restore, as does the next.
+    NeededOwners = 6,
+    /// The deletion of the other copies.
+    UnneededOwners = 7,
 }
 
 impl Migration {
     /// All of them.
-    pub const ALL: &'static [Self] = &[Self::Subscriptions, Self::Sessions];
+    pub const ALL: &'static [Self] = &[
+        Self::Subscriptions,
+        Self::Sessions,
+        Self::NeededOwners,
+        Self::UnneededOwners,
+    ];
 
     /// Its name in metrics.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Subscriptions => "subscriptions",
             Self::Sessions => "sessions",
+            Self::NeededOwners => "needed_owners",
+            Self::UnneededOwners => "unneeded_owners",
         }
     }
 
@@ -47,6 +58,7 @@ impl Migration {
         match self {
             Self::Subscriptions => &[Table::MqttFilter, Table::MqttFilterLabel],
             Self::Sessions => &[Table::MqttSessionIndex],
+            Self::NeededOwners | Self::UnneededOwners => &[],
         }
     }
 
@@ -156,7 +168,9 @@ impl Engine {
         let mut transaction = Transaction::of_shard();
         for migration in Migration::ALL {
             if !self.has_begun(*migration) {
-                self.migrated_until(&mut transaction, *migration, (!is_new).then(Key::new));
+                let is_of_owners = matches!(migration, Migration::NeededOwners | Migration::UnneededOwners);
+                let has_work = !is_new && (self.shares_owners() || !is_of_owners);
+                self.migrated_until(&mut transaction, *migration, has_work.then(Key::new));
             }
         }
         self.finish(transaction, io);

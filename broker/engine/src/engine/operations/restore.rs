@@ -501,7 +501,7 @@ impl<H: Hooks> Router<'_, H> {
             Table::ApiKey | Table::Audit | Table::RevokedCertificate => {
                 self.restore_access(transaction, key, value, io);
             }
-            Table::Exclusion => self.engine.restore_exclusion(transaction, key, value)?,
+            Table::Exclusion => self.engine.restore_exclusion(transaction, key, value, io)?,
             Table::Domain => self.restore_domain(transaction, key, value)?,
             Table::Policy => self.restore_policy(transaction, key, value, io)?,
             Table::Notice => self.administration().restore_notice(transaction, key, value)?,

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use heronry_payload::Readers;
 
-use crate::engine::{Administered, Engine, Hooks, Io, Output, Router};
+use crate::engine::owners::Waiter;
+use crate::engine::{Administer, Administered, Engine, Hooks, Io, Output, Router};
 use crate::policy::{
     Action, Attempt, Catalogue, Refusal, RulesAnswer, RulesQuery, RulesRequest, StandingRule, Subject, Tally, Trial,
     Verdict,
@@ -158,10 +159,17 @@ impl DryRun {
 }
 
 impl<H: Hooks> Router<'_, H> {
-    /// Answers an explanation or a step of a dry run at once, because nothing is written.
+    /// Answers an explanation or a step of a dry run. Nothing is written, so only a missing copy of an owner delays that.
     pub(crate) fn administer_rules(&mut self, ticket: u64, request: RulesRequest, io: &mut Io<'_>) {
         let result = match request.query {
-            Some(RulesQuery::Explain(question)) => self.explain(&request.domain, &question, io),
+            Some(RulesQuery::Explain(ref question)) => {
+                let explanation = self.explain(&request.domain, question, io);
+                if self.engine.lacks_copies(&self.engine.rows(io)) {
+                    let again = Box::new(Administer::Rules(Box::new(request)));
+                    return self.engine.wait_for_copies(Waiter::Operator(ticket, again), io);
+                }
+                explanation
+            }
             Some(RulesQuery::Trial(step)) => self.go_on_with_trial(request.domain, &step, io),
             Some(RulesQuery::ShareOwners(())) => {
                 return self.engine.share_owners_for_operator(ticket, &request.domain, io);

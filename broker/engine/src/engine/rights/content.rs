@@ -218,4 +218,6 @@ pub enum Age<'a> {
     At(&'a str, u64),
     /// Before the present owner's claim, as the topic's shard has found.
     Former(&'a str),
+    /// At this stamp of the topic's shard, which knows of no owner. It is of a former owner unless this shard knows one.
+    Undated(&'a str, u64),
 }

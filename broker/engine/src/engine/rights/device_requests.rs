@@ -10,9 +10,11 @@
 //! Such a request is a message to the device, a use of its fields' topics, and a read or a command for its owner's rules.
 
 use super::{Asking, Denial, Party, ReadCheck, Target};
+use crate::engine::owners::Waiter;
+use crate::engine::session::Receipt;
 use crate::engine::{Config, Hooks, Io, Router, Service as _};
 use crate::link::Forward;
-use crate::policy::Action;
+use crate::policy::{Action, Need};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{IqType, Kind, Stanza, StanzaError};
 use heronry_xmpp::xep::gateway_store::NS;
@@ -68,15 +70,37 @@ impl DeviceRequest {
 }
 
 impl<H: Hooks> Router<'_, H> {
-    /// The answer to a question about a [`DeviceRequest`]. Its sender's shard has asked as for any stanza.
+    /// Answers a question about a [`DeviceRequest`]. Its sender's shard has asked as for any stanza.
     #[cold]
-    pub(in crate::engine) fn answer_about_request(&mut self, forward: &Forward, io: &mut Io<'_>) -> Option<Stanza> {
-        let stanza = &*forward.stanza;
-        let Some(request) = DeviceRequest::parse(forward) else {
-            return stanza.error(&StanzaError::bad_request());
+    pub(in crate::engine) fn answer_about_request(&mut self, receipt: Receipt, forward: Forward, io: &mut Io<'_>) {
+        let answer = match DeviceRequest::parse(&forward) {
+            None => forward.stanza.error(&StanzaError::bad_request()),
+            Some(request) if self.lacks_things_of(&request, io) => {
+                return self.engine.wait_for_copies(Waiter::request(receipt, forward), io);
+            }
+            Some(request) => self.answer_for(&forward, &request, io),
         };
+        self.engine.reply(receipt, answer, io);
+    }
+
+    /// Whether the topics of a request name another thing, whose copy this shard lacks.
+    fn lacks_things_of(&self, request: &DeviceRequest, io: &Io<'_>) -> bool {
+        let (engine, rows) = (&*self.engine, self.engine.rows(io));
+        let service = engine.config.pubsub_service_of(request.device.domain());
+        let topics = service
+            .iter()
+            .flat_map(|it| request.topics.iter().map(move |name| format!("{it}/{name}")));
+        let things = topics.flat_map(|topic| engine.config.things_named_by(&topic));
+        things
+            .filter(|thing| engine.lacks(Need::Thing(thing.to_string()), &rows))
+            .count()
+            > 0
+    }
+
+    fn answer_for(&mut self, forward: &Forward, request: &DeviceRequest, io: &mut Io<'_>) -> Option<Stanza> {
+        let stanza = &*forward.stanza;
         let requester = Party::at(stanza.from.as_ref()?, forward.identity.as_deref());
-        let error = match self.decide_request(&requester, &request, io) {
+        let error = match self.decide_request(&requester, request, io) {
             Ok(()) => match self.engine.account(&request.device, io) {
                 Ok(Some(_)) => return Some(stanza.result(None)),
                 Ok(None) => StanzaError::forbidden(),

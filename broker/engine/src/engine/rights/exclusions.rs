@@ -1,7 +1,8 @@
 //! Exclusions: a node's word to the shards of its readers that some of them have lost their right.
 //!
 //! A message in a queue has passed its node. When it leaves, its reader's shard compares it with the exclusions that have
-//! come since. A shard keeps the newest ones in memory and in rows, under digests, so they name no account.
+//! come since. A shard keeps the newest ones in memory and in rows, under digests, so they name no account. A subscription by
+//! rules has one, too, so a new leader reads them in the background, and looks up single rows until then.
 //!
 //! An exclusion lists only the accounts of its shard. A backup may be restored into other shards, so a restored one has a
 //! part for each shard of the backup.
@@ -14,13 +15,16 @@ use super::accounts::{DIGEST_BYTES, digest};
 use super::facts::Source;
 use super::{Accounts, Facts};
 use crate::engine::{Engine, Io, Transaction};
-use crate::rows::{for_each_row, read_row};
+use crate::rows::{damaged_row, read_row};
 use crate::tables::{OwnSlot, Table, shard_key};
-use heronry_rows::{Key, RowsError};
+use heronry_rows::{Key, Rows, RowsError};
 use heronry_xmpp::jid::Jid;
 
 /// What an exclusion counts against `limits.pubsub.exclusions_bytes_max`, without its list of accounts.
 const ROW_BYTES: usize = 128;
+
+/// Rows that a new leader reads before it serves, and in each tick after that.
+const READ: (usize, usize) = (32, 1024);
 
 /// The digest of a topic and a subscriber.
 type Name = [u8; DIGEST_BYTES];
@@ -107,6 +111,8 @@ pub(crate) struct Exclusions {
     rows: BTreeMap<Name, ExclusionRow>,
     by_age: BTreeSet<(u64, Name)>,
     bytes: usize,
+    /// The key from which rows have not been read in this term.
+    unread: Option<Key>,
 }
 
 impl Exclusions {
@@ -130,24 +136,36 @@ impl Facts<'_> {
     /// excluded nobody since. `subscriber` is as in [`Exclusion`], and `slot` is that of the queue.
     pub fn remaining_readers(&self, (topic, subscriber): (&str, &str), slot: u16, queued_at: u64) -> Option<Accounts> {
         let name = || name_of(topic, subscriber);
-        let row: ExclusionRow = match self.source {
-            Source::Step(engine, _) if engine.has_exclusion_since(0) => engine.exclusions.rows.get(&name())?.clone(),
-            Source::Rows(rows, own) => match read_row(rows, &key_of(own, name())) {
-                Ok(row) => row?,
-                Err(_) => return Some(Accounts::administrators()),
-            },
+        let row = match &self.source {
+            Source::Step(engine, rows) if engine.has_unread_exclusions() => {
+                read_row(rows, &key_of(engine.own_slot(), name()))
+            }
+            Source::Step(engine, _) if engine.has_exclusion_since(0) => {
+                Ok(engine.exclusions.rows.get(&name()).cloned())
+            }
+            Source::Rows(rows, own) => read_row::<ExclusionRow>(*rows, &key_of(*own, name())),
             Source::Step(..) | Source::Nothing => return None,
         };
-        let part = row.within(slot, slot + 1).find(|part| queued_at < part.at)?;
+        let Ok(row) = row else {
+            return Some(Accounts::administrators());
+        };
+        let part = row?.within(slot, slot + 1).find(|part| queued_at < part.at)?;
         Some(part.readers.at_present(topic, self.config))
     }
 }
 
 impl Engine {
-    /// Whether any exclusion has come after this stamp.
+    /// Whether any exclusion may have come after this stamp.
     #[inline]
     pub fn has_exclusion_since(&self, stamp: u64) -> bool {
-        self.exclusions.bytes > 0 && self.exclusions.by_age.last().is_some_and(|(at, _)| *at > stamp)
+        self.has_unread_exclusions()
+            || (self.exclusions.bytes > 0 && self.exclusions.by_age.last().is_some_and(|(at, _)| *at > stamp))
+    }
+
+    /// Whether a look-up of an exclusion reads a row.
+    #[inline]
+    pub fn has_unread_exclusions(&self) -> bool {
+        self.exclusions.unread.is_some()
     }
 
     /// Notes that an address has a subscription to a qualified topic, which ends its exclusion. Its notifications leave a
@@ -180,7 +198,9 @@ impl Engine {
         let is_needed = !(exclusion.is_amendment || self.config.topics_are_open);
         let since = match Jid::parse(&exclusion.subscriber) {
             _ if !is_needed && readers == Accounts::default() => None,
-            _ if exclusion.is_amendment => self.exclusions.rows.get(&name).map(|row| (row.at, row.is_standing)),
+            _ if exclusion.is_amendment => self
+                .exclusion(transaction, name, io)
+                .map(|row| (row.at, row.is_standing)),
             Ok(subscriber) if !self.has_waiting_stanzas(transaction, &subscriber, io) => None,
             _ => Some((self.stamp(io).0, false)),
         };
@@ -204,12 +224,12 @@ impl Engine {
         (topic, subscriber): (&str, &Jid),
         io: &Io<'_>,
     ) {
-        let row = self.exclusions.rows.get(&name_of(topic, subscriber.as_str()));
+        let row = self.exclusion(transaction, name_of(topic, subscriber.as_str()), io);
         if let Some(row) = row.filter(|row| row.is_standing) {
             let exclusion = Exclusion {
                 topic: topic.to_owned(),
                 subscriber: subscriber.to_string(),
-                readers: row.readers.clone(),
+                readers: row.readers,
                 is_amendment: false,
             };
             self.exclusion_arrives(transaction, exclusion, io);
@@ -217,14 +237,20 @@ impl Engine {
     }
 
     /// Takes what a backup's row says about the slots of this shard; `None` if it is damaged.
-    pub(crate) fn restore_exclusion(&mut self, transaction: &mut Transaction, key: &[u8], value: &[u8]) -> Option<()> {
+    pub(crate) fn restore_exclusion(
+        &mut self,
+        transaction: &mut Transaction,
+        key: &[u8],
+        value: &[u8],
+        io: &Io<'_>,
+    ) -> Option<()> {
         let (name, former) = (*key.last_chunk()?, ExclusionRow::decode(value).ok()?);
-        let known = self.exclusions.rows.get(&name);
+        let known = self.exclusion(transaction, name, io);
         // Restored subscriptions make the standing ones again. One that has no parts is later than the backup.
-        if former.is_standing || former.founded == 0 || known.is_some_and(|row| row.parts.is_empty()) {
+        if former.is_standing || former.founded == 0 || known.as_ref().is_some_and(|row| row.parts.is_empty()) {
             return Some(());
         }
-        let (mut row, own) = (known.cloned().unwrap_or_default(), self.config.map.slots_of(self.id));
+        let (mut row, own) = (known.unwrap_or_default(), self.config.map.slots_of(self.id));
         let then = OwnSlot::of_key(key)?.slots(former.founded.try_into().ok()?)?;
         for part in former.within(own.start.max(then.start), own.end.min(then.end)) {
             row.at = row.at.max(part.at);
@@ -238,17 +264,40 @@ impl Engine {
         Some(())
     }
 
-    /// Reads the exclusions at the start of a term.
+    /// Reads the first exclusions at the start of a term.
     pub(crate) fn load_exclusions(&mut self, io: &Io<'_>) -> Result<(), RowsError> {
         self.exclusions = Exclusions::default();
         let prefix = shard_key(Table::Exclusion, self.own_slot(), &[]);
-        for_each_row(io.rows, &prefix, |key, value| {
+        self.take_exclusions(io.rows.scan(&prefix, &prefix, READ.0 + 1)?, READ.0)
+    }
+
+    /// Reads the next exclusions, if some are unread.
+    pub(crate) fn read_more_exclusions(&mut self, io: &Io<'_>) {
+        let Some(from) = &self.exclusions.unread else { return };
+        let prefix = shard_key(Table::Exclusion, self.own_slot(), &[]);
+        let page = self.overlay.uncached(io.rows).scan(&prefix, from, READ.1 + 1);
+        if let Err(error) = page.and_then(|page| self.take_exclusions(page, READ.1)) {
+            tracing::error!(%error, "exclusions cannot be read");
+        }
+    }
+
+    /// Takes so many rows of a page. A further one is the first that is unread.
+    fn take_exclusions(&mut self, page: Vec<(Key, heronry_rows::Value)>, count: usize) -> Result<(), RowsError> {
+        for (key, value) in page.iter().take(count) {
             // From a slice, so that the copy does not keep a whole page.
-            self.exclusions
-                .insert(*key.last_chunk()?, ExclusionRow::decode(&value[..]).ok()?);
-            Some(())
-        })
-        .map(drop)
+            let row = key.last_chunk().zip(ExclusionRow::decode(&value[..]).ok());
+            let (name, row) = row.ok_or_else(|| damaged_row(key))?;
+            self.exclusions.insert(*name, row);
+        }
+        self.exclusions.unread = page.into_iter().nth(count).map(|(key, _)| key);
+        Ok(())
+    }
+
+    fn exclusion(&self, transaction: &mut Transaction, name: Name, io: &Io<'_>) -> Option<ExclusionRow> {
+        match self.has_unread_exclusions() {
+            true => ExclusionRow::decode(self.row_after(transaction, &key_of(self.own_slot(), name), io)?).ok(),
+            false => self.exclusions.rows.get(&name).cloned(),
+        }
     }
 
     /// Whether the account of an address has stanzas that are stored, queued or not acknowledged.
@@ -264,6 +313,7 @@ impl Engine {
         transaction.replace(key_of(self.own_slot(), name), &row);
         self.exclusions.insert(name, row);
         while self.exclusions.bytes > self.config.limits.pubsub.exclusions_bytes_max
+            && !self.has_unread_exclusions()
             && let Some(&(_, oldest)) = self.exclusions.by_age.first()
         {
             self.forget_exclusion(transaction, oldest);
@@ -271,7 +321,7 @@ impl Engine {
     }
 
     fn forget_exclusion(&mut self, transaction: &mut Transaction, name: Name) {
-        if self.exclusions.remove(name).is_some() {
+        if self.exclusions.remove(name).is_some() || self.has_unread_exclusions() {
             transaction.delete(key_of(self.own_slot(), name));
         }
     }

@@ -182,7 +182,7 @@ impl<H: Hooks> Router<'_, H> {
     }
 
     fn explained_facts<'a>(&'a self, findings: &'a Findings, io: &'a Io<'_>) -> Facts<'a> {
-        let mut facts = self.engine.facts(io);
+        let mut facts = self.engine.facts(io).noting(Some(self.engine.needs()));
         facts.findings = Some(findings);
         facts
     }

@@ -8,7 +8,7 @@ use super::verdict_cache::Asked;
 use crate::config::Config;
 use crate::engine::account::blocking;
 use crate::engine::{Engine, Io};
-use crate::policy::{Action, Attempt, Owners, Verdict};
+use crate::policy::{Action, Attempt, Needs, Owners, Verdict};
 use crate::rows::View;
 use crate::tables::OwnSlot;
 use heronry_rows::Rows;
@@ -23,6 +23,8 @@ pub struct Facts<'a> {
     pub(super) is_tried: bool,
     /// Gets what an explanation needs beyond the result.
     pub(super) findings: Option<&'a Findings>,
+    /// Gets the things whose copies are missing, if the request can wait for them.
+    pub(super) needs: Option<&'a Needs>,
 }
 
 #[derive(Clone, Copy)]
@@ -69,7 +71,16 @@ impl<'a> Facts<'a> {
             source: Source::Nothing,
             is_tried: false,
             findings: None,
+            needs: None,
         }
+    }
+
+    /// The same for a request that can wait for the copies of owners which are missing.
+    #[inline]
+    #[must_use]
+    pub const fn noting(mut self, needs: Option<&'a Needs>) -> Self {
+        self.needs = needs;
+        self
     }
 
     /// Checks an attempt against the access rules in force.
@@ -123,7 +134,7 @@ impl<'a> Facts<'a> {
     /// The copies of who owns the things.
     pub(super) fn owners(&self) -> Option<Owners<'_>> {
         let (rows, slot) = self.rows()?;
-        let mut owners = Owners::new(rows, slot, self.config);
+        let mut owners = Owners::new(rows, slot, self.config).noting(self.needs);
         owners.finding = self.findings.map(|findings| &findings.owner_rule);
         Some(owners)
     }

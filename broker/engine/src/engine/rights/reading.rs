@@ -153,11 +153,14 @@ fn check_audience(facts: &Facts<'_>, reader: &Party<'_, '_>, audience: Audience<
 /// Whether a value is from before the owner of the thing that its topic names, and only that owner's right lets the
 /// party read the topic.
 fn is_of_former_owner(facts: &Facts<'_>, reader: &Party<'_, '_>, age: Age<'_>) -> bool {
+    let owned_since = |topic| facts.config.owned_since(&facts.owners()?, topic);
     let topic = match age {
-        Age::Former(topic) => topic,
+        Age::Undated(topic, at) if owned_since(topic).is_some_and(|since| since <= at) => return false,
+        Age::Former(topic) | Age::Undated(topic, _) => topic,
+        // Such a reader must not make the shard ask for a copy.
+        Age::At(topic, _) if facts.needs.is_some() && facts.reads_whoever_owns(reader, topic) => return false,
         Age::At(topic, at) if facts.config.policies.name_things() && !reader.is_operator(facts.config) => {
-            let since = |owners| facts.config.owned_since(&owners, topic);
-            if facts.owners().and_then(since).is_none_or(|since| since <= at) {
+            if owned_since(topic).is_none_or(|since| since <= at) {
                 return false;
             }
             topic

@@ -20,6 +20,9 @@ use crate::link::{Durable, ShardId};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 
+/// Effects that another shard may have left to do when a removal is answered without it.
+const REMOVALS_AHEAD: u64 = 256;
+
 /// The held answers, and the recent relation queries.
 #[derive(Debug, Default)]
 pub(crate) struct Revocations {
@@ -128,13 +131,18 @@ impl Engine {
     }
 
     /// Holds an answer until the transaction's durable effects about rights are done, and those about a removed account
-    /// if it may have had rights by things.
+    /// if it may have had rights by things. The answer to any removal waits for a shard that leads and is far behind, which
+    /// paces a caller that removes many accounts.
     pub fn answer_after_revocation(&self, transaction: &mut Transaction, answer: Effect, late: Effect) {
-        let ends_rights = |effect: &Durable| matches!(effect, Durable::Gone(_)) && self.shares_owners();
+        let is_behind = |to: ShardId, number: u64| {
+            !self.has_done(to, number.saturating_sub(REMOVALS_AHEAD)) && (to == self.id || self.peers.is_led(to))
+        };
+        let is_awaited = |effect: &Durable, to, number| {
+            effect.changes_rights()
+                || (matches!(effect, Durable::Gone(_)) && (self.shares_owners() || is_behind(to, number)))
+        };
         let revocations = transaction.effects.iter().filter_map(|effect| match effect {
-            Effect::Durable { to, number, effect } if effect.changes_rights() || ends_rights(effect) => {
-                Some((*to, *number))
-            }
+            Effect::Durable { to, number, effect } if is_awaited(effect, *to, *number) => Some((*to, *number)),
             _ => None,
         });
         let after: BTreeMap<ShardId, u64> = revocations.collect();

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::engine::{Engine, Io, Transaction};
-use crate::link::trust::TopicsChange;
+use crate::link::trust::{Change, TopicsChange};
 use crate::policy::GrantedLevels;
 use crate::rows::{EvaluationRows, damaged_row};
 use heronry_rows::RowsError;
@@ -18,7 +18,10 @@ impl Engine {
     }
 
     /// Takes a change that a provider has sent.
-    pub fn grants_arrive(&mut self, transaction: &mut Transaction, change: &TopicsChange, io: &Io<'_>) {
+    pub fn grants_arrive(&mut self, transaction: &mut Transaction, change: &TopicsChange, io: &mut Io<'_>) {
+        if !change.filters.is_empty() && change.change() != Change::Take {
+            self.widen(transaction, &change.grantor, io);
+        }
         let before = self.rows(io);
         let mut rows = EvaluationRows::new(&before);
         // A row that cannot be read is logged, and grants nothing.

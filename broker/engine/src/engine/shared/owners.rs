@@ -1,5 +1,5 @@
-//! Owners of things in every shard: the things service announces each change of an owner or of its rules, and each shard
-//! keeps a copy for the access rules (`docs/decisions/0047-rights-of-owners.md`).
+//! Owners of things in other shards: the things service announces each change of an owner or of its rules to all shards, and
+//! those that need it keep a copy for the access rules (`docs/decisions/0047-rights-of-owners.md`).
 //!
 //! That begins when a domain's policy first names things: the domain is *shared* from then on.
 
@@ -9,34 +9,71 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 
-use crate::engine::{Administered, Effect, Engine, Io, Transaction};
+pub use super::wanting::{Waiter, not_known_yet};
+
+use super::wanting::Wanting;
+use super::widening::Widenings;
+use crate::engine::{Administered, Effect, Engine, Hooks, Io, Router, Transaction};
 use crate::link::{Durable, ShardId};
-use crate::policy::{HeldRoles, Kept, OwnersEffect, ThingAccess};
+use crate::policy::{HeldRoles, Kept, Need, OwnersEffect, ThingAccess};
 use crate::rows::{EvaluationRows, for_each_row};
 use crate::tables::{Table, account_key, shard_key};
 use heronry_rows::{Key, Rows, RowsError, Value};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::{IqType, Stanza, StanzaError};
 
+/// Bytes of one announcement to all shards together, which are rows of one batch.
+pub const ANNOUNCED_BYTES_MAX: usize = 512 << 10;
+
 /// A leader's state: nothing for each thing.
 #[derive(Debug, Default)]
 pub(crate) struct Sharing {
     /// The shared domains.
-    domains: BTreeMap<String, SharingRow>,
+    pub(super) domains: BTreeMap<String, SharingRow>,
     /// The effects of the last slice. The next one waits for them.
     awaited: Vec<(ShardId, u64)>,
     /// Grows with each change of the copies.
     changes: u64,
+    pub(super) wanting: Wanting,
+    pub(super) widenings: Widenings,
+}
+
+/// Work on copies that waits for a commit, or for other shards.
+#[derive(Debug)]
+pub enum SharingTask {
+    /// Requests that wait for copies are evaluated again.
+    Replay,
+    /// All shards keep the things of this account from now on. `true`: one has not confirmed that in time.
+    AllKeep(String, bool),
+    /// All shards have a slice of this account's things. The key is where the next slice begins.
+    Resent(String, Option<Key>),
+    /// A shard has not confirmed such a slice in time.
+    StopResending(String),
+}
+
+impl From<SharingTask> for Effect {
+    fn from(task: SharingTask) -> Self {
+        Self::Sharing(Box::new(task))
+    }
+}
+
+impl From<OwnersEffect> for Durable {
+    fn from(effect: OwnersEffect) -> Self {
+        Self::Owners(Arc::new(effect))
+    }
 }
 
 /// How far a shard has announced the things that it had before their domain was shared.
 #[derive(Clone, PartialEq, Message)]
-struct SharingRow {
+pub(super) struct SharingRow {
     /// Where the things service goes on.
     #[prost(bytes = "bytes", tag = "1")]
     from: Bytes,
     #[prost(bool, tag = "2")]
     is_done: bool,
+    /// The number of shards for which the pass that deletes copies has begun.
+    #[prost(uint32, tag = "3")]
+    pub(super) shards: u32,
 }
 
 /// The key of the last [`ThingAccess`] that a thing's shard has announced.
@@ -75,9 +112,10 @@ impl Engine {
     /// Reads the shared domains at the start of a term.
     pub(crate) fn load_owners(&mut self, io: &Io<'_>) -> Result<(), RowsError> {
         let (prefix, sharing) = (Kept::Sharing.key(self.own_slot(), ""), &mut self.sharing);
-        sharing.domains.clear();
-        sharing.awaited.clear();
-        sharing.changes += 1;
+        *sharing = Sharing {
+            changes: sharing.changes + 1,
+            ..Sharing::default()
+        };
         for_each_row(io.rows, &prefix, |key, value| {
             let domain = std::str::from_utf8(key.get(prefix.len()..)?).ok()?;
             let row = SharingRow::decode(value.clone()).ok()?;
@@ -90,7 +128,7 @@ impl Engine {
     /// Shares a domain, unless it is.
     pub(crate) fn share_owners(&mut self, transaction: &mut Transaction, domain: &str) {
         if !self.shares_owners_of(domain) {
-            self.note_owners(transaction, domain, SharingRow::default());
+            self.change_sharing(transaction, domain, |_| {});
         }
     }
 
@@ -130,7 +168,9 @@ impl Engine {
     pub fn next_slice_of_owners(&self) -> Option<(String, Bytes)> {
         let (domain, row) = self.sharing.domains.iter().find(|(_, row)| !row.is_done)?;
         let mut awaited = self.sharing.awaited.iter();
-        let may_go_on = !self.restoring && awaited.all(|(shard, number)| self.has_done(*shard, *number));
+        // Shards that are still marking would keep all of them.
+        let is_ready = !self.restoring && (self.is_marked() || !self.may_lack_copies());
+        let may_go_on = is_ready && awaited.all(|(shard, number)| self.has_done(*shard, *number));
         may_go_on.then(|| (domain.clone(), row.from.clone()))
     }
 
@@ -152,11 +192,9 @@ impl Engine {
             let last = self.all_shards().map(|shard| (shard, self.last_durable(shard, io)));
             self.sharing.awaited = last.collect();
         }
-        let row = SharingRow {
-            is_done: next.is_none(),
-            from: next.unwrap_or_default(),
-        };
-        self.note_owners(&mut transaction, domain, row);
+        self.change_sharing(&mut transaction, domain, |row| {
+            (row.is_done, row.from) = (next.is_none(), next.unwrap_or_default());
+        });
         self.finish(transaction, io);
     }
 
@@ -168,21 +206,70 @@ impl Engine {
                 false => transaction.put(announced_key(&access.thing), access),
             }
         }
-        let effect = Durable::Owners(Arc::new(effect));
+        self.tell_all(transaction, effect, io);
+    }
+
+    /// What this shard has last announced of one of its things, without the accounts that have been removed since.
+    pub(super) fn announced(&self, thing: &str, io: &Io<'_>) -> ThingAccess {
+        let access = self.row_or_log::<ThingAccess>(&announced_key(thing), io);
+        let access = access.filter(|access| !self.is_departing(thing) && !self.is_departing(&access.owner));
+        let mut access = access.unwrap_or_else(|| ThingAccess::without_owner(thing));
+        access.rules.retain(|rule| !self.is_departing(&rule.name));
+        access
+    }
+
+    pub(super) fn tell_all(&mut self, transaction: &mut Transaction, effect: OwnersEffect, io: &mut Io<'_>) {
+        let effect = Durable::from(effect);
         let row = effect.encode();
         for shard in self.all_shards() {
             self.enqueue_durable(transaction, shard, effect.clone(), row.clone(), io);
         }
     }
 
+    /// Takes an effect of a shard.
+    pub(crate) fn owners_arrive(
+        &mut self,
+        transaction: &mut Transaction,
+        from: ShardId,
+        effect: &OwnersEffect,
+        io: &mut Io<'_>,
+    ) {
+        match &effect.widening {
+            Some(widening) => self.widening_arrives(transaction, from, widening, io),
+            None if effect.wanted.is_empty() => self.copy_owners(transaction, effect, io),
+            None => self.answer_wanted(transaction, from, &effect.wanted, io),
+        }
+    }
+
+    /// Does the periodic work on copies.
+    pub(crate) fn tick_owners(&mut self, io: &mut Io<'_>) {
+        self.prune_copies(io);
+        self.tick_wanting(io);
+        self.tick_widenings(io);
+    }
+
     /// Takes the changes that a shard has announced.
-    pub(crate) fn owners_arrive(&mut self, transaction: &mut Transaction, effect: &OwnersEffect, io: &Io<'_>) {
+    fn copy_owners(&mut self, transaction: &mut Transaction, effect: &OwnersEffect, io: &Io<'_>) {
         self.sharing.changes += 1;
+        for access in &effect.things {
+            let (need, is_void) = (
+                Need::Thing(access.thing.clone()),
+                effect.is_answer && access.owner.is_empty(),
+            );
+            self.sharing.wanting.settle(need, is_void);
+        }
+        if effect.is_answer {
+            self.sharing.wanting.wake(transaction);
+        }
         let (now, slot) = (self.stamp(io).0, self.own_slot());
         let before = self.rows(io);
         let mut rows = EvaluationRows::new(&before);
         for access in &effect.things {
-            if access.copy_into(&mut rows, slot, now, effect.are_taken_over).is_err() {
+            let pin = self.pin_for(&rows, access, effect);
+            if pin
+                .and_then(|pin| access.copy_into(&mut rows, slot, (now, effect.are_taken_over), pin))
+                .is_err()
+            {
                 // The former copy must not go on giving rights.
                 rows.delete(Kept::Copy.key(slot, &access.thing));
             }
@@ -199,12 +286,9 @@ impl Engine {
         let [copy, named] = [Kept::Copy, Kept::Named].map(|kept| kept.key(self.own_slot(), account.as_str()));
         let [has_copy, is_named] = [&copy, &named].map(|key| !matches!(self.rows(io).row(key), Ok(None)));
         if has_copy {
-            let without_owner = ThingAccess {
-                thing: account.to_string(),
-                ..ThingAccess::default()
-            };
-            self.owners_arrive(transaction, &of_one(without_owner), io);
+            self.copy_owners(transaction, &of_one(ThingAccess::without_owner(account.as_str())), io);
         }
+        self.forget_widening(transaction, account.as_str(), io);
         let without_roles = HeldRoles {
             account: account.to_string(),
             ..HeldRoles::default()
@@ -224,7 +308,7 @@ impl Engine {
         if self.config.shard_of(&access.thing) == self.id {
             transaction.put(announced_key(&access.thing), &access);
         }
-        self.owners_arrive(&mut transaction, &of_one(access), io);
+        self.copy_owners(&mut transaction, &of_one(access), io);
         self.finish(transaction, io);
         Some(())
     }
@@ -274,9 +358,32 @@ impl Engine {
         self.answer_after_all_effects(transaction, answer, late, io);
     }
 
-    fn note_owners(&mut self, transaction: &mut Transaction, domain: &str, row: SharingRow) {
-        transaction.put(Kept::Sharing.key(self.own_slot(), domain), &row);
-        self.sharing.domains.insert(domain.to_owned(), row);
+    pub(super) fn change_sharing(
+        &mut self,
+        transaction: &mut Transaction,
+        domain: &str,
+        change: impl FnOnce(&mut SharingRow),
+    ) {
+        let key = Kept::Sharing.key(self.own_slot(), domain);
+        let row = self.sharing.domains.entry(domain.to_owned()).or_default();
+        change(row);
+        transaction.put(key, row);
+    }
+
+    pub(super) fn all_shards(&self) -> impl Iterator<Item = ShardId> + use<> {
+        (0..self.config.map.shards()).map(ShardId)
+    }
+}
+
+impl<H: Hooks> Router<'_, H> {
+    /// Performs a task.
+    pub(crate) fn perform_sharing(&mut self, task: SharingTask, io: &mut Io<'_>) {
+        match task {
+            SharingTask::Replay => self.replay_waiting(io),
+            SharingTask::AllKeep(account, is_late) => self.engine.all_keep(&account, is_late, io),
+            SharingTask::Resent(account, next) => self.engine.slice_resent(account, next, io),
+            SharingTask::StopResending(account) => self.engine.stop_resending(&account),
+        }
     }
 }
 
@@ -284,11 +391,5 @@ fn of_one(access: ThingAccess) -> OwnersEffect {
     OwnersEffect {
         things: vec![access],
         ..OwnersEffect::default()
-    }
-}
-
-impl Engine {
-    fn all_shards(&self) -> impl Iterator<Item = ShardId> + use<> {
-        (0..self.config.map.shards()).map(ShardId)
     }
 }

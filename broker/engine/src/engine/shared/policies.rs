@@ -53,6 +53,7 @@ impl<H: Hooks> Router<'_, H> {
         }
         transaction.cause(Effect::Administered(ticket, result));
         self.finish(transaction, io);
+        self.engine.prune_copies(io);
     }
 
     /// Restores a policy from a backup. The first shard's copy comes first, and replaces the policy of a cluster that was set

@@ -45,8 +45,7 @@ impl<H: Hooks> Router<'_, H> {
         let Some(to) = forward.stanza.to.clone() else { return };
         self.end_before_stanza(&to, io);
         if DeviceRequest::is_asked_by(&forward.stanza, &self.engine.config) {
-            let answer = self.answer_about_request(&forward, io);
-            self.engine.reply(receipt, answer, io);
+            self.answer_about_request(receipt, forward, io);
             return self.perform_ready(io);
         }
         let is_for_service = self.engine.config.is_service(&to);

@@ -254,6 +254,9 @@ pub struct Version {
     /// No rule with `thing:` gives the value: it is from before the thing's owner, or this shard knows of no owner.
     #[prost(bool, tag = "102")]
     pub is_former: bool,
+    /// It is the second reason, so the reader's shard decides by its own copy. Older programs neither set nor read it.
+    #[prost(bool, tag = "181")]
+    pub is_undated: bool,
     /// Its node admits the reader only as an administrator. Older programs neither set nor read this and the next.
     #[prost(bool, tag = "113")]
     pub is_by_office: bool,
@@ -399,6 +402,9 @@ pub struct Share {
     /// It is older than the claim of its thing's present owner, as of when it was handed on.
     #[prost(bool, tag = "97")]
     pub is_former: bool,
+    /// As [`Version::is_undated`].
+    #[prost(bool, tag = "181")]
+    pub is_undated: bool,
     /// The account that has published a message which is handed on, for a member with a profile. Older programs neither
     /// set nor read it.
     #[prost(string, optional, tag = "98")]

@@ -140,6 +140,7 @@ impl MqttService<'_> {
         if !known.contains_key(account) {
             let home = self.engine.config().shard_of(account);
             PubsubService::new(self.engine, self.pubsub).spread_reader(account, home, io);
+            self.engine.widen(transaction, account, io);
         }
         transaction.put(key, &row);
         if let Some(identity) = known.entry(account.into()).or_default().set_row(row) {

@@ -7,12 +7,14 @@ use std::time::Duration;
 
 use super::super::{notice_to, transaction_of};
 use crate::MqttService;
+use heronry_broker_engine::engine::owners::Waiter;
 use heronry_broker_engine::engine::{Effect, Io, Transaction};
 use heronry_broker_engine::identity::Identity;
 use heronry_broker_engine::link::mqtt::Notice;
 use heronry_broker_engine::link::mqtt::fleet::FleetRow;
 use heronry_broker_engine::link::mqtt::peer::account_of;
 use heronry_broker_engine::link::{Conn, EdgeId, ShardId};
+use heronry_broker_engine::policy::Need;
 use heronry_mqtt::Reason;
 
 /// Connections that an account has in its own shard before it becomes a fleet.
@@ -60,6 +62,13 @@ impl MqttService<'_> {
         host: ShardId,
         io: &mut Io<'_>,
     ) {
+        let need = || Need::Account(account_of(name).to_owned());
+        if !self.mqtt.sessions.fleets.contains(account_of(name)) && self.engine.lacks(need(), &self.engine.rows(io)) {
+            // The edge asks again once all shards have the things of the account.
+            let late = Notice::Closed(Reason::SERVER_UNAVAILABLE.0.into());
+            let notices = (notice_to(edge, conn, Notice::InUse(())), notice_to(edge, conn, late));
+            return self.engine.wait_for_copies(Waiter::Effect(Box::new(notices)), io);
+        }
         let mut transaction = transaction_of(name);
         let awaited = self.awaited_for(&mut transaction, account_of(name), account, host, io);
         if self.engine.has_connection_events(name) {

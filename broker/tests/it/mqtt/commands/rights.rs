@@ -168,3 +168,22 @@ fn a_waiting_command_has_the_present_roles_of_its_sender_and_those_of_its_login(
         assert_eq!(states(&mut world), [state]);
     }
 }
+
+#[test]
+fn a_command_may_use_the_topic_of_another_thing_that_its_sender_owns() {
+    let mut world = crate::mqtt::owner_copies::household(heronry_broker::levels::HIGHEST);
+    crate::mqtt::owners::claim(&mut world, "ann", "eve");
+    crate::mqtt::owners::claim(&mut world, "dan", "fay");
+    apply(
+        &mut world,
+        "allow publish who=thing:owner topics=do/${thing}\nallow subscribe who=bob topics=do/#",
+    );
+    let bob = device(&mut world);
+    let to = |topic: &str| Order {
+        topic: topic.to_owned(),
+        ..by("ann")
+    };
+    send(&mut world, to("do/eve"));
+    assert_eq!(world.got(bob), ["do/eve ann"]);
+    has(&try_send(&mut world, to("do/fay")).unwrap_err(), "do not allow");
+}

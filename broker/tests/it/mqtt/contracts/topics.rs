@@ -171,3 +171,16 @@ fn a_grant_of_a_whole_thing_without_a_count_makes_a_reader() {
     world.trust("cy", &ending(&contract)).unwrap();
     assert!(!explained(&mut world, "all/bob").0);
 }
+
+#[test]
+fn a_grantee_in_another_shard_reads_the_things_that_its_grantor_had_before_the_contract() {
+    let mut world = crate::mqtt::owner_copies::household(heronry_broker::levels::HIGHEST);
+    let [office, others @ ..] = ["cy", "ann", "bob"].map(|user| world.shard_of(&desk(user).bare()));
+    assert!(!others.contains(&office));
+    world.configure(switch_on);
+    let parties = [("ann", 1), ("cy", 2)].map(|(user, seed)| world.party(desk(user), seed));
+    world.agree(&parties, of_topics("d/bob/position"));
+    let (bike, office) = (world.client("bob/c"), world.subscriber("cy/c", "d/bob/position", 1));
+    world.publish(bike, message("d/bob/position", "1", 1));
+    assert_eq!(world.got(office), ["d/bob/position 1"]);
+}
