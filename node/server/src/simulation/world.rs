@@ -174,8 +174,13 @@ impl World {
 
     /// Plays everything: what the devices saw.
     pub(super) fn play(&mut self) -> History {
+        // In most worlds an idle MQTT session goes to sleep after every step.
+        let stay_awake = self.has("sessions that stay awake", 4);
         for host in self.hosts.values_mut() {
             host.config.gateway.mqtt.will_grace = WILL_GRACE;
+            if !stay_awake {
+                host.config.limits.mqtt.awake_sessions_max = 0;
+            }
         }
         let backup = self.has("a continuous backup", 3).then(|| Backup::of(self));
         let has_single_failures = self.has("single failures", 2);
