@@ -11,7 +11,7 @@ use heronry_broker_engine::engine::{Engine, Io, Transaction};
 use heronry_broker_engine::identity::SessionIdentity;
 use heronry_broker_engine::link::mqtt::peer::account_of;
 use heronry_broker_engine::link::mqtt::{Options, queue};
-use heronry_broker_engine::rows::unreadable;
+use heronry_broker_engine::rows::{read_row, unreadable};
 use heronry_broker_engine::tables::Table;
 use heronry_broker_engine::tables::mqtt::{QueueRow, SessionRow};
 use heronry_rows::{Key, Rows};
@@ -56,8 +56,8 @@ impl Sessions {
             _ => State::Disconnected,
         };
         client.follow(&row, state);
-        let awaiting = subscriptions(rows, subscription_key(engine, name, "")).filter(|(_, row)| row.awaits_retained);
-        for (filter, row) in awaiting.take(summary.awaiting as usize) {
+        for filter in index.awaiting(name).take(summary.awaiting as usize) {
+            let row: SubscriptionRow = read_row(rows, &subscription_key(engine, name, &filter)).ok()??;
             client.request_retained(engine.config(), name, &filter, row.options);
         }
         let consumers =

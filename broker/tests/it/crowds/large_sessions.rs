@@ -98,3 +98,46 @@ fn the_removal_of_its_account_waits_for_its_last_slice() {
         [0, 0]
     );
 }
+
+#[test]
+fn waking_it_reads_only_the_subscriptions_that_await_retained_values() {
+    let mut crowd = Crowd::new(true);
+    let version = crowd.account("fleet");
+    crowd.connect(0, 0, version);
+    crowd.run();
+    let filter = |filter, retain_handling| Filter {
+        filter,
+        options: Options {
+            retain_handling,
+            ..Options::default()
+        },
+    };
+    let frames = (heronry_broker::testkit::STEP_READ_MAX / 100 + 1) as u64;
+    for frame in 1..=frames {
+        let filters = (0..100)
+            .map(|number| filter(format!("t/{frame}/{number}"), 2))
+            .collect();
+        crowd.request(0, 0, frame, Action::Subscribe(Filters { filters }));
+        crowd.run();
+    }
+    crowd.pass(8, Duration::from_millis(250));
+    assert_eq!(crowd.shard.stats().awake_clients, 0);
+    let filters = vec![filter("z".to_owned(), 1)];
+    crowd.request(0, 0, frames + 1, Action::Subscribe(Filters { filters }));
+    // The leader dies when the subscription is committed.
+    for output in std::mem::take(&mut crowd.pending) {
+        if let Output::Propose { batch, .. } = output {
+            crowd.disk.apply(&batch);
+        }
+    }
+    crowd.step(|shard, io| shard.lead(2, io).unwrap());
+    crowd.run();
+    let (sessions, asking) = (Vec::new(), vec![Conn(CROWD)]);
+    crowd.send(ToShard::Attach {
+        sessions,
+        asking,
+        last: true,
+    });
+    crowd.run();
+    assert_eq!(crowd.shard.stats().awake_clients, 1, "its retrieval keeps it awake");
+}

@@ -224,6 +224,13 @@ impl<'a> Deriving<'a> {
                 .awaiting
                 .saturating_add_signed(difference(rows, |row| row.awaits_retained)),
         };
+        if summary.awaiting != former.awaiting {
+            let key = Kind::Awaiting.key(self.own, &[], &[source.name, "\0", filter].concat(), source.slot);
+            match summary.awaiting > former.awaiting {
+                true => self.rows.put(key, &()),
+                false => self.rows.delete(key),
+            }
+        }
         if summary != former {
             self.rows.put(key, &summary);
         }

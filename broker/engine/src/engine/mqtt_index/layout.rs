@@ -45,6 +45,8 @@ pub enum Kind {
     OfSlot = 13,
     /// The same in the whole shard.
     Total = 14,
+    /// A subscription that awaits retained values. The name is the client, a zero byte and the filter.
+    Awaiting = 15,
 }
 
 impl Kind {

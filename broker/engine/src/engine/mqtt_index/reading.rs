@@ -115,6 +115,12 @@ impl<'a> MqttIndex<'a> {
         read_row(self.rows(), &self.key(Kind::Session, name)).ok()?
     }
 
+    /// The filters of a session that await retained values.
+    pub fn awaiting(self, name: &str) -> impl Iterator<Item = String> + use<'a> {
+        let names = self.names(Kind::Awaiting, name, "");
+        names.filter_map(|name| Some(name.split_once('\0')?.1.to_owned()))
+    }
+
     /// The row of a session.
     pub fn session(&self, name: &str) -> Option<SessionRow> {
         read_row(&self.stored, &client_key(self.engine, Table::MqttSession, name, &[])).ok()?
