@@ -74,7 +74,7 @@ static COUNTERS: LazyLock<Vec<(String, Source)>> = LazyLock::new(|| {
     counters
 });
 
-/// The clients that have subscribed below `$SYS`.
+/// The connected clients that have subscribed below `$SYS`.
 #[derive(Debug, Default)]
 pub(super) struct Watchers {
     /// The values that each has been sent, in the order of [`COUNTERS`].
@@ -84,7 +84,7 @@ pub(super) struct Watchers {
 }
 
 impl Sessions {
-    /// Has a client get the changes of counters, for as long as it has a subscription below `$SYS`.
+    /// Has a client get the changes of counters, for as long as it has a connection and a subscription below `$SYS`.
     pub(super) fn watch_counters(&mut self, name: &str) {
         if !self.watchers.sent.contains_key(name) {
             self.watchers.sent.insert(name.into(), Vec::new());
@@ -103,9 +103,20 @@ impl MqttService<'_> {
                 retain_as_published: true,
                 ..options
             };
-            // A subscription that is repeated may be one that the review has not reached.
-            self.mqtt.sessions.watch_counters(name);
             self.send_counters(name, &[(unqualified(filter).to_owned(), options)], true, io);
+        }
+    }
+
+    /// Has a client that returns to its session get the counters again. Its rows are read only if its domain has a watcher.
+    pub(super) fn watch_counters_again(&mut self, name: &str, io: &Io<'_>) {
+        if self.client_is(name, io, |client| client.subscriptions > 0)
+            && let Some(start) = super::qualified(self.engine.config(), name, "$SYS")
+            && self
+                .first_filter_from(&start, io)
+                .is_some_and(|first| first.starts_with(&start))
+            && !self.subscriptions_of_client(name, "$SYS", io).is_empty()
+        {
+            self.mqtt.sessions.watch_counters(name);
         }
     }
 
@@ -121,7 +132,7 @@ impl MqttService<'_> {
             };
             let subscriptions = self.subscriptions_of_client(&name, "$SYS", io).into_iter();
             let subscriptions: Vec<_> = subscriptions.map(|(filter, row)| (filter, row.options)).collect();
-            if subscriptions.is_empty() {
+            if subscriptions.is_empty() || !self.client_is(&name, io, Client::has_connection) {
                 self.mqtt.sessions.watchers.sent.remove(&name);
                 continue;
             }
@@ -144,9 +155,7 @@ impl MqttService<'_> {
             return;
         };
         let mut sent = std::mem::take(sent);
-        if self.client_is(name, io, Client::has_connection) {
-            self.mqtt.sessions.wake(self.engine, name, io);
-        }
+        self.mqtt.sessions.wake(self.engine, name, io);
         if self.mqtt.sessions.connected_if_awake(name).is_none() {
             // Its next connection gets all values.
             return;

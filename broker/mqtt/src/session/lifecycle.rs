@@ -133,6 +133,7 @@ impl MqttService<'_> {
         self.update_shared_routes(name, true, io);
         self.announce_client(&mut transaction, name, None, io);
         self.report_member(&mut transaction, name, &row, io);
+        self.watch_counters_again(name, io);
         if is_restored {
             report_unrestored(self.engine, &mut transaction, name, io);
         }

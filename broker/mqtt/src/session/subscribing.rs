@@ -393,6 +393,9 @@ impl MqttService<'_> {
         }
         self.index_subscription(transaction, (name, filter), (former.map(|row| row.options), options));
         let Ok(scope) = scope else { return };
+        if connected && row.is_some() && is_system(filter) {
+            self.mqtt.sessions.watch_counters(name);
+        }
         match (former.is_some() != row.is_some(), options) {
             _ if scope.group.is_some() && !is_changed => {}
             _ if scope.group.is_some() => self.send_routes(transaction, name, &scope, options, connected, io),

@@ -294,4 +294,16 @@ fn a_new_leader_finds_the_watchers_of_counters_among_many_subscriptions() {
     world.replace_leaders_at_once();
     world.get_over_split();
     assert_eq!(world.got(watcher).len(), 1);
+
+    // One that has been away is a watcher again.
+    for has_new_leader in [false, true] {
+        world.leave_silently(watcher);
+        if has_new_leader {
+            world.replace_leaders_at_once();
+        }
+        world.get_over_split();
+        world.reconnect(watcher);
+        world.get_over_split();
+        assert_eq!(world.got(watcher).len(), 1);
+    }
 }

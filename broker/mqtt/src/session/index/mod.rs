@@ -14,7 +14,7 @@ use crate::MqttService;
 use heronry_broker_engine::engine::{Io, Migration, Transaction};
 use heronry_broker_engine::link::mqtt::Options;
 use heronry_broker_engine::link::mqtt::peer::account_of;
-use heronry_broker_engine::topic_index::{Index, is_private, is_system, unqualified};
+use heronry_broker_engine::topic_index::{Index, is_private};
 use heronry_mqtt::topic;
 
 /// The key of a client's subscription to a qualified filter.
@@ -59,25 +59,8 @@ impl MqttService<'_> {
             None => transaction.delete(index.row_key(&key)),
         }
         self.subscription_changed(name, &key[..key.len() - name.len() - 1]);
-        match (former, options) {
-            (None, _) => self.note_entry(&key),
-            (_, None) => self.count_pattern(&key, false),
-            _ => {}
-        }
-    }
-
-    /// Tells the shard as a whole of an entry that is new, or new to this leader.
-    fn note_entry(&mut self, key: &str) {
-        self.count_pattern(key, true);
-        self.watch_if_system(key);
-    }
-
-    fn watch_if_system(&mut self, key: &str) {
-        if let Some((_, name)) = key
-            .split_once('\0')
-            .filter(|(filter, _)| is_system(unqualified(filter)))
-        {
-            self.mqtt.sessions.watch_counters(name);
+        if former.is_some() != options.is_some() {
+            self.count_pattern(&key, options.is_some());
         }
     }
 

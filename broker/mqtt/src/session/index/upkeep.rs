@@ -7,12 +7,14 @@ use prost::Message as _;
 
 use super::cache::{Cache, PAGE_MIN};
 use crate::MqttService;
-use crate::rows::{SubscriptionRow, split_key};
+use crate::rows::{SubscriptionRow, session_key, split_key};
 use crate::session::subscribing::BATCH_WRITES;
 use heronry_broker_engine::engine::{Io, Migration, Transaction};
 use heronry_broker_engine::link::mqtt::Options;
 use heronry_broker_engine::rows::damaged_row;
+use heronry_broker_engine::tables::mqtt::SessionRow;
 use heronry_broker_engine::tables::{Table, shard_key};
+use heronry_broker_engine::topic_index::{is_system, unqualified};
 use heronry_rows::{Key, RowsError, Value, Write};
 
 /// Subscriptions that are migrated in one tick, and entries that are reviewed.
@@ -81,7 +83,10 @@ impl MqttService<'_> {
         self.expect_repeats();
         if let Some(key) = self.key_in_index(name, filter) {
             self.mqtt.sessions.subscriptions.set(&key, Some(options));
-            self.note_entry(&key);
+            self.count_pattern(&key, true);
+            if is_system(filter) {
+                self.mqtt.sessions.watch_counters(name);
+            }
         }
     }
 
@@ -174,7 +179,18 @@ impl MqttService<'_> {
         }
         sessions.routing.count_until(page.next);
         for (key, _) in &page.entries {
-            self.note_entry(key);
+            self.count_pattern(key, true);
+            self.watch_if_connected(key, io);
+        }
+    }
+
+    /// Takes an entry of the index that may be of a watcher. One that is away becomes one when it returns.
+    fn watch_if_connected(&mut self, key: &str, io: &Io<'_>) {
+        if let Some((filter, name)) = key.split_once('\0')
+            && is_system(unqualified(filter))
+            && let Some(SessionRow { left_at: 0, .. }) = self.engine.row_or_log(&session_key(self.engine, name), io)
+        {
+            self.mqtt.sessions.watch_counters(name);
         }
     }
 
@@ -187,7 +203,7 @@ impl MqttService<'_> {
             let prefix = service + "/$SYS";
             let keys = self.read_keys((&prefix, &prefix), SOUGHT.1, io).keys_with(&prefix);
             for key in Vec::from_iter(keys.take(SOUGHT.1).map(str::to_owned)) {
-                self.watch_if_system(&key);
+                self.watch_if_connected(&key, io);
             }
         }
     }
