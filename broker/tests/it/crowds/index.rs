@@ -65,6 +65,8 @@ fn the_cache_stays_within_its_bound_and_a_fan_out_pages_through_the_rows() {
 #[test]
 fn a_message_is_routine_only_while_its_subscribers_are_in_memory() {
     let mut crowd = with_small_cache();
+    // No message is routine for a client that sleeps.
+    probe::config_mut(&mut crowd.shard).limits.mqtt.awake_sessions_max = 100;
     for _ in 0..2 {
         crowd.publish(0, 0, "orders/7", 0);
         crowd.publish(0, 0, "unheard", 0);

@@ -307,3 +307,18 @@ fn a_new_leader_finds_the_watchers_of_counters_among_many_subscriptions() {
         assert_eq!(world.got(watcher).len(), 1);
     }
 }
+
+#[test]
+fn a_new_leader_reads_no_more_rows_beside_ten_times_the_subscriptions() {
+    let read = [20, 200].map(|count| {
+        let mut world = world();
+        let client = world.client_with("bob/many", lasting(1000));
+        (0..count).for_each(|number| _ = world.subscribe(client, &format!("$xmpp/{number}"), options(1)));
+        world.leave_all();
+        let before = world.work();
+        world.replace_leaders_at_once();
+        (world.work() - before).rows_read
+    });
+    // The order of events changes the count by a few rows.
+    assert!(read[1] <= read[0] + 10, "{read:?}");
+}
