@@ -37,11 +37,11 @@ impl MqttService<'_> {
         (key, value): (&Key, &Value),
         io: &Io<'_>,
     ) -> Result<Option<Key>, RowsError> {
-        if table != Table::MqttRoute {
+        if !matches!(table, Table::MqttRoute | Table::MqttCopiedRoute) {
             self.load_into_session_index(table, (key, value), io);
         }
         let loaded = match table {
-            Table::MqttRoute => self.topics().load_route(key, value),
+            Table::MqttRoute | Table::MqttCopiedRoute => self.topics().load_route(key, value),
             Table::MqttMember => Some(()),
             Table::MqttSession => SessionRow::decode(&value[..]).ok().map(drop),
             Table::MqttSubscription => split_key(key).and_then(|(name, filter)| {

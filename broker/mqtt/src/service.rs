@@ -144,14 +144,17 @@ impl Service for MqttService<'_> {
         };
         match effect.body? {
             EffectBody::Fleet(effect) => self.fleet_news_arrives(transaction, effect, io),
-            EffectBody::Told(told) => self.tell_clients(transaction, told, io),
+            EffectBody::Told(told) => self.tell_clients(transaction, source.0, told, io),
             EffectBody::Screened(screened) => self.topics().screen(transaction, screened, io),
             for_things @ (EffectBody::Subscribed(_) | EffectBody::Receipt(_)) => return Some(for_things.into()),
             EffectBody::State(state) => self.topics().state_arrives(transaction, state, io),
             EffectBody::Route(route) => self.route_arrives(transaction, route, io),
             EffectBody::Announced(()) => self.topics().routes_announced(transaction, source.0),
             EffectBody::Publish(publish) => self.topics().topic_takes_durably(transaction, source.0, publish, io),
-            EffectBody::Returned(returned) => self.will_returns(transaction, returned, io),
+            EffectBody::Returned(will) => match will.home {
+                Some(home) => self.topics().return_will(transaction, ShardId(home as u16), will, io),
+                None => self.will_returns(transaction, will, io),
+            },
             EffectBody::HandOn(given) => self.topics().hand_on(transaction, given, io),
             EffectBody::Deliver(deliver) => self.deliver_in_rows(transaction, source, deliver, Whom::All, io),
         }

@@ -144,6 +144,8 @@ pub(crate) enum Refusal {
     AskQuota,
     /// The shard has to ask for copies of owners first.
     AskOwners,
+    /// Another shard keeps a route for the node's topic, and has to lend it first. Requests to the node wait until then.
+    AskRoutes,
     /// The node has many items, whose order has to be read first.
     ReadOrder(OrderReading),
 }

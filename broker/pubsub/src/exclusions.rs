@@ -45,16 +45,15 @@ impl Evaluation<'_> {
         // Messages that only access rules have allowed may wait for a reader that has a right of its own now.
         let is_news = is_loss || (node.config.topic && !self.config.topics_are_open);
         let is_due = (is_news || node.state.has_excluded) && !self.address.is_of_account();
-        let Some(topics) = self.topic.topics.filter(|_| is_due) else {
+        if !is_due || self.topic.topics.is_none() {
             return Ok(());
-        };
+        }
         let mut shards = BTreeMap::new();
         // A queue outlasts its subscription, and so its route.
         if self.can_be_topic() && (is_loss || node.state.has_excluded) {
             shards.extend(self.shards_of_clients(changed)?.into_iter().map(|it| (it, !is_loss)));
         }
-        let routed = topics.routes.shards(self.address.entity(), &self.config.map);
-        shards.extend(routed.into_iter().map(|shard| (shard, !is_news)));
+        shards.extend(self.reached_shards().into_iter().map(|shard| (shard, !is_news)));
         if !shards.is_empty() {
             let access = self.topic_access(node)?;
             for (shard, is_amendment) in shards {

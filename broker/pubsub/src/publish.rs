@@ -33,6 +33,9 @@ const SURPLUS_MAX: usize = 192;
 impl Evaluation<'_> {
     /// §7.1.
     pub(crate) fn publish(&mut self, items: &[NewItem], preconditions: Option<&Form>) -> Answer {
+        if self.topic.awaits_lease {
+            return Err(Refusal::AskRoutes);
+        }
         self.screen()?;
         let published = self.publish_items(items, preconditions)?;
         let publish = Element::new("publish", NS).with_attr("node", self.address.node.as_str());

@@ -5,12 +5,12 @@ use heronry_xmpp::jid::{self, Jid};
 
 use super::index;
 use super::shard::{node_of_leftover, split_followed_key, subscriber_in_digest};
+use super::topic::route_rows::is_copied;
 use super::topic::rows::SplitRow;
 use heronry_broker_engine::engine::Config;
 use heronry_broker_engine::link::address::{NodeAddress, NodeId};
 use heronry_broker_engine::split::Heirs;
 use heronry_broker_engine::tables::Table;
-use heronry_broker_engine::topic_index::is_wild;
 
 /// The heirs of a row, as `broker/src/services/heirs.rs` defines them.
 pub fn heirs(config: &Config, table: Table, rest: &[u8], value: Option<&Value>) -> Heirs {
@@ -36,14 +36,15 @@ pub fn heirs(config: &Config, table: Table, rest: &[u8], value: Option<&Value>) 
             .and_then(|bare| Jid::parse(bare).ok())
             .map(of_subscriber),
         Table::PubsubDigest => subscriber_in_digest(rest).map(of_subscriber),
-        // Wildcards and the members of shared subscriptions have routes in all shards.
-        Table::MqttRoute if rest.iter().filter(|byte| **byte == 0).count() > 1 => None,
-        Table::MqttRoute => first_part(rest).filter(|filter| !is_wild(filter)).map(jid::slot),
+        Table::MqttRoute if std::str::from_utf8(rest).is_ok_and(is_copied) => None,
+        Table::MqttRoute | Table::MqttKeptRoute => first_part(rest).map(jid::slot),
+        // Each successor announces its routes anew.
+        Table::MqttShaped => return Heirs::None,
         // These belong to durable effects, and none is under way at the cut.
         Table::MqttProgress | Table::MqttWill | Table::PubsubEvent => return Heirs::None,
-        Table::MqttSplit if rest.first() == Some(&(SplitRow::Announced as u8)) => return Heirs::None,
+        Table::MqttSplit if rest.first() != Some(&(SplitRow::Cut as u8)) => return Heirs::None,
         // Each successor replays the notifications to its own subscribers, and sweeps the payloads that its queues do
-        // not need. Fleets, roots, reviews and cuts concern all shards.
+        // not need. Copied routes, fleets, roots, reviews and cuts concern all shards.
         _ => None,
     };
     slot.map_or(Heirs::All, Heirs::OfSlot)

@@ -60,6 +60,9 @@ pub(crate) fn heirs(config: &Config, table: Table, rest: &[u8], value: Option<&V
         | Table::MqttProgress
         | Table::MqttRetained
         | Table::MqttRoute
+        | Table::MqttCopiedRoute
+        | Table::MqttKeptRoute
+        | Table::MqttShaped
         | Table::MqttSplit
         | Table::MqttWill
         | Table::PubsubDeadline

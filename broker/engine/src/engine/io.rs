@@ -203,7 +203,8 @@ pub enum Event {
     Notified(Duration),
     /// A topic was `evicted` to make room, or has `expired`.
     TopicRemoved(&'static str),
-    /// The lease of a topic was `granted` or `recalled`, or a recall had no answer and was `waited-out`.
+    /// The lease of a topic was `granted` or `recalled`, or a recall had no answer and was `waited-out`. The keeper of a
+    /// filter's routes was `asked-for-filter`, or a message has `missed-for-filter` and gone to all shards that may want it.
     Lease(&'static str),
     /// A payload that does not fit its topic was `refused`, or `accepted` all the same.
     InvalidPayload(&'static str),

@@ -389,7 +389,7 @@ impl<H: Hooks> Router<'_, H> {
     /// See `Shard::tick`.
     pub fn tick(&mut self, io: &mut Io<'_>) {
         self.end_forgotten_trials(io.elapsed);
-        self.engine.holds.expire(io);
+        self.engine.expire_holds(io);
         self.tick_patience(io);
         match self.engine.is_leading() {
             true => self.engine.tick_copies(io),

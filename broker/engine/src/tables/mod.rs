@@ -253,8 +253,15 @@ pub enum Table {
     /// (client, packet identifier): a message with QoS 2 that the client has not released. Shorter keys have what has crossed a
     /// bridge, and the packet identifiers of records in flight. Written by the account.
     MqttReceived = 113,
-    /// (service, filter, shard or member): where subscribers to topics of this shard are. Written by the shard.
+    /// (service, topic, shard): where subscribers to a topic of this shard are. Before their migration the copied routes are
+    /// here too. Written by the shard.
     MqttRoute = 114,
+    /// (service, filter, shard or member): the routes that every shard has. Written by the shard.
+    MqttCopiedRoute = 176,
+    /// (service, filter, shard): the routes of the filters with a shape that this shard keeps. Written by the shard.
+    MqttKeptRoute = 177,
+    /// (kind, filter or shape): the filters of this shard's subscribers that have a shape. Written by the shard.
+    MqttShaped = 178,
     /// (service, topic): the retained values of the shard's nodes. Written by the pubsub node.
     MqttRetained = 115,
     /// (source shard): how far a delivery is that takes several batches. Written by the shard.

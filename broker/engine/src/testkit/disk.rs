@@ -38,6 +38,11 @@ impl Disk {
 
     /// Deletes the rows that versions before the migrations do not have.
     pub fn undo_migrations(&mut self) {
+        let copied = |key: &Key, _: &mut Value| Table::of_key(key) == Some(Table::MqttCopiedRoute);
+        for (key, value) in Vec::from_iter(self.rows.extract_if(.., copied)) {
+            let former = [&key[..2], &[Table::MqttRoute as u8], &key[3..]].concat();
+            self.rows.insert(former.into(), value);
+        }
         let is_new = |table| table == Table::Migration || Migration::ALL.iter().any(|it| it.tables().contains(&table));
         self.rows.retain(|key, _| !Table::of_key(key).is_some_and(is_new));
     }

@@ -10,7 +10,7 @@ use heronry_broker_engine::engine::sweeps::Sweep;
 use heronry_broker_engine::engine::{Findings, Inspect, Io, Loss, Migration, Transaction};
 use heronry_broker_engine::identity::Identity;
 use heronry_broker_engine::link::mqtt::Request;
-use heronry_broker_engine::link::mqtt::peer::{PeerBody, account_of};
+use heronry_broker_engine::link::mqtt::peer::{PeerBody, Reply, account_of};
 use heronry_broker_engine::link::streams::MemberMessage;
 use heronry_broker_engine::link::{Conn, Durable, EdgeId, Forward, ShardId, ToPeer};
 use heronry_broker_engine::tables::Table;
@@ -25,7 +25,10 @@ impl Clients for MqttService<'_> {
 
     fn tables_ahead(&self) -> TablesAhead {
         TablesAhead {
-            own: vec![Table::MqttRoute],
+            own: match self.engine.is_migrated(Migration::Routes) {
+                true => vec![Table::MqttCopiedRoute],
+                false => vec![Table::MqttRoute, Table::MqttCopiedRoute],
+            },
             of_slots: match self.engine.is_migrated(Migration::Sessions) {
                 true if self.is_indexed() => Vec::new(),
                 true => vec![Table::MqttSubscription],
@@ -67,6 +70,12 @@ impl Clients for MqttService<'_> {
             Some(PeerBody::Renewed(renewal)) => self.topics().leases_renewed(from, renewal),
             Some(PeerBody::Recall(recall)) => self.topics().lease_recalled(from, message.call, &recall),
             Some(PeerBody::Recalled(())) => self.engine.end_holds(from, message.call, io),
+            Some(PeerBody::AskRoutes(question)) => self.topics().answer_routes(from, message.call, question, io),
+            Some(PeerBody::Routes(routes)) => self.routes_arrive(from, message.call, &routes, io),
+            Some(PeerBody::AwaitRecalls(())) => {
+                let answer = PeerBody::Reply(Reply::default()).to(from, message.call);
+                self.topics().answer_after_recalls(answer, io);
+            }
             Some(PeerBody::Probe(probe)) => self.engine.defer(PeerBody::Echo(probe).to(from, 0)),
             Some(PeerBody::Echo(probe)) => self.pubsub.topics.credits.entry(from).or_default().echo(probe),
             None => {}

@@ -51,6 +51,7 @@ mod routine;
 mod routing;
 mod rowless;
 mod sequencer;
+mod shaping;
 mod sharing;
 mod split;
 mod subscribing;

@@ -26,15 +26,18 @@ pub fn is_routine_request(engine: &Engine, mqtt: &Mqtt, pubsub: &Pubsub, request
             || mqtt.sessions.clients.if_awake(&request.client).is_none()
             || mqtt.sessions.may_answer(&request.client)
             || (lacks_subscribers(engine, mqtt, &topic) && pubsub.topics.may_reach_here(engine, &topic))
+            || (mqtt.sequencer.knows_silent_shard() && pubsub.topics.routes.is_shaped(&topic))
             || (engine.may_have_profiles() && request_meets_profile(mqtt, &request.client, &topic))
     };
     mqtt.sequencer.needs_no_row(&request.client)
         && !needs_rows()
-        && (engine.config().shard_of(&topic) != engine.id()
-            || pubsub
+        && match engine.config().shard_of(&topic) == engine.id() {
+            true => pubsub
                 .topics
                 .cached_access(engine, &topic, &request.client, message)
-                .is_some())
+                .is_some(),
+            false => pubsub.topics.routes.are_cached(&topic, false, engine),
+        }
 }
 
 /// Whether a message of another shard reads no row.
@@ -46,6 +49,7 @@ pub fn is_routine_message(engine: &Engine, mqtt: &Mqtt, pubsub: &Pubsub, message
             .topics
             .cached_access(engine, &publish.topic, &publish.publisher, &publish.message)
             .is_some(),
+        Some(PeerBody::Reply(reply)) if reply.routing.as_ref().is_some_and(|it| it.lacking.is_some()) => false,
         Some(PeerBody::Reply(_)) => mqtt.sequencer.publisher(message.call).is_some_and(|client| {
             mqtt.sequencer.needs_no_row(client) && !mqtt.sequencer.asks_birth(engine.config(), client, message.call)
         }),

@@ -3,11 +3,13 @@
 //!
 //! Each subscription that is not shared has a route: that of its filter, or that of its
 //! [pattern](heronry_broker_pubsub::topic::patterns). A route too many costs only needless deliveries, so those of wildcards
-//! may be withdrawn late. They are in every shard, this one too, where a *sweep* finds the ones that nobody needs.
+//! may be withdrawn late. They are in every shard, this one too, where a *sweep* finds the ones that nobody needs. The sweep also
+//! moves a route to one shard once its filter has a [shape](super::shaping).
 
 use std::collections::BTreeMap;
 
 use super::qualified;
+use super::shaping::Counts;
 use super::subscribing::Scope;
 use crate::MqttService;
 use heronry_broker_engine::engine::{Config, Io, Transaction};
@@ -17,6 +19,7 @@ use heronry_broker_engine::link::mqtt::Options;
 use heronry_broker_engine::link::mqtt::peer::{EffectBody, Route, RouteRow, account_of};
 use heronry_broker_engine::topic_index::is_wild;
 use heronry_broker_pubsub::topic::patterns::{pattern_in, pattern_key, pattern_of, route_owner};
+use heronry_broker_pubsub::topic::shapes::shape_in;
 
 /// Subscriptions of one pattern in a shard from which it gets a route.
 const PATTERN_MIN: usize = 2;
@@ -44,11 +47,12 @@ pub(super) struct Routing {
     has_dropped: bool,
     /// Where the sweep goes on, and whether another one follows.
     sweep_from: Option<(Swept, String)>,
-    wants_sweep: bool,
+    pub(super) wants_sweep: bool,
     /// The feature level at the last tick; 0 in a new term.
     level: u32,
     /// About how many routes wait for the sweep.
     left: usize,
+    pub(super) shapes: Counts,
 }
 
 #[derive(Debug, Default)]
@@ -152,7 +156,7 @@ impl MqttService<'_> {
         let subscribers = self.subscribers_of(&scope.filter, SUBSCRIBERS_MAX, io);
         let has_own_route = |other: &String| other != name && self.pattern_of(&scope.filter, other).is_none();
         if !subscribers.iter().any(has_own_route) {
-            self.send_routes(transaction, name, scope, Some(Options::default()), false, io);
+            self.give_route(transaction, name, scope, io);
         }
     }
 
@@ -179,8 +183,11 @@ impl MqttService<'_> {
         {
             self.send_pattern(transaction, pattern, false, io);
         }
-        if !self.has_subscribers(&scope.filter, io)
-            && (pattern.is_none() || self.pubsub.topics.routes.contains(&self.key_of(&scope.filter)))
+        if self.has_subscribers(&scope.filter, io) {
+            return;
+        }
+        let had_shape = self.withdraw_shaped(transaction, &scope.filter, io);
+        if ((pattern.is_none() && !had_shape) || self.pubsub.topics.routes.contains(&self.key_of(&scope.filter)))
             && !(is_wild(&scope.filter) && self.mqtt.sessions.routing.leaves_to_sweep(withdrawal))
         {
             self.send_routes(transaction, name, scope, None, false, io);
@@ -189,7 +196,10 @@ impl MqttService<'_> {
 
     /// Takes a route of any shard.
     pub(crate) fn route_arrives(&mut self, transaction: &mut Transaction, route: Route, io: &mut Io<'_>) {
-        if route.row.is_some_and(|row| row.target() == self.engine.id()) {
+        if let Some(shape) = shape_in(&route.key) {
+            self.mqtt.sessions.routing.wants_sweep |=
+                route.row.is_some() && !self.pubsub.topics.routes.has_shape(shape);
+        } else if !route.is_kept && route.row.is_some_and(|row| row.target() == self.engine.id()) {
             let is_unneeded = match pattern_in(&route.key) {
                 Some(pattern) => !self.mqtt.sessions.routing.patterns.contains_key(pattern),
                 None => self
@@ -271,7 +281,9 @@ impl MqttService<'_> {
         if !service.is_some_and(|service| name.starts_with(&service)) {
             return;
         }
-        if swept == Swept::Filters && !self.needs_route(transaction, &name, io) {
+        if swept == Swept::Filters
+            && (!self.needs_route(transaction, &name, io) || self.move_route(transaction, &name, io))
+        {
             let scope = Scope::of_qualified(self.engine.config(), name, None);
             self.send_routes(transaction, "", &scope, None, false, io);
         } else if swept == Swept::Patterns
@@ -312,8 +324,8 @@ impl MqttService<'_> {
         let is_everywhere = scope.group.is_some() && self.engine.feature_level() >= levels::HANDING_ON;
         let all = (0..self.engine.config().map.shards()).map(ShardId);
         match is_everywhere {
-            true => self.send_route(transaction, &Route { key, row }, all, io),
-            false => self.send_route(transaction, &Route { key, row }, scope.shards(), io),
+            true => self.send_route(transaction, &Route::new(key, row), all, io),
+            false => self.send_route(transaction, &Route::new(key, row), scope.shards(), io),
         }
     }
 
@@ -344,12 +356,11 @@ impl MqttService<'_> {
         is_announced
     }
 
-    fn send_pattern(&mut self, transaction: &mut Transaction, pattern: &str, exists: bool, io: &mut Io<'_>) {
+    /// Sends the route of a pattern or a shape, or its end.
+    pub(super) fn send_pattern(&mut self, transaction: &mut Transaction, pattern: &str, exists: bool, io: &mut Io<'_>) {
         let map = &self.engine.config().map;
-        let route = Route {
-            key: pattern_key(pattern, &route_owner(self.engine.id(), map)),
-            row: exists.then(|| self.route_here()),
-        };
+        let key = pattern_key(pattern, &route_owner(self.engine.id(), map));
+        let route = Route::new(key, exists.then(|| self.route_here()));
         self.send_route(transaction, &route, (0..map.shards()).map(ShardId), io);
     }
 
@@ -366,7 +377,7 @@ impl MqttService<'_> {
         }
     }
 
-    fn route_here(&self) -> RouteRow {
+    pub(super) fn route_here(&self) -> RouteRow {
         RouteRow {
             shard: self.engine.id().0.into(),
             shards: self.engine.config().map.after_split().into(),
@@ -379,7 +390,7 @@ impl MqttService<'_> {
     }
 
     /// The key of a qualified filter's route to this shard.
-    fn key_of(&self, filter: &str) -> String {
+    pub(super) fn key_of(&self, filter: &str) -> String {
         format!("{filter}\0{}", route_owner(self.engine.id(), &self.engine.config().map))
     }
 

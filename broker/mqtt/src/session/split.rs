@@ -12,7 +12,6 @@ use super::{Client, State};
 use crate::MqttService;
 use heronry_broker_engine::engine::{Engine, Io, Transaction};
 use heronry_broker_engine::link::ShardId;
-use heronry_broker_engine::link::mqtt::Options;
 use heronry_broker_engine::link::mqtt::peer::EffectBody;
 use heronry_broker_engine::rows::for_each_row;
 use heronry_broker_engine::shard_map::ShardMap;
@@ -25,6 +24,8 @@ pub(super) struct Splits {
     cuts: Vec<(u64, u16)>,
     /// The filter from which routes are still to be announced. A next leader begins with the first again.
     unannounced: Option<String>,
+    /// After the last filter: the number of the last effect for each shard.
+    announced: Vec<(ShardId, u64)>,
 }
 
 impl Splits {
@@ -86,7 +87,7 @@ impl MqttService<'_> {
             }
             let mut transaction = Transaction::of_shard();
             if self.needs_route(&mut transaction, &scope.filter, io) {
-                self.send_routes(&mut transaction, "", &scope, Some(Options::default()), false, io);
+                self.give_route(&mut transaction, "", &scope, io);
             }
             announced += transaction.effects.len().max(1);
             self.engine.finish(transaction, io);
@@ -95,9 +96,21 @@ impl MqttService<'_> {
         }
     }
 
-    /// Tells all shards, behind the routes for them, that no further one is missing.
+    /// Tells all shards that no further route is missing, once all have arrived. A route in one shard may replace one in another.
     fn end_announcing(&mut self, io: &mut Io<'_>) {
-        self.mqtt.sessions.splits.unannounced = None;
+        let splits = &mut self.mqtt.sessions.splits;
+        if splits.announced.is_empty() {
+            let shards = (0..self.engine.config().map.shards()).map(ShardId);
+            splits.announced = shards.map(|to| (to, self.engine.last_durable(to, io))).collect();
+        }
+        if !splits
+            .announced
+            .iter()
+            .all(|(to, last)| self.engine.has_done(*to, *last))
+        {
+            return;
+        }
+        (splits.unannounced, splits.announced) = (None, Vec::new());
         let mut transaction = Transaction::of_shard();
         for to in (0..self.engine.config().map.shards()).map(ShardId) {
             let effect = EffectBody::Announced(()).into();

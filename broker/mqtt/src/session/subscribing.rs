@@ -245,7 +245,18 @@ impl MqttService<'_> {
     ) -> usize {
         let relay = self.relay_for(&frame_ref.client, unqualified(&scope.filter));
         let mut steps = 0;
-        for (to, query) in scope.shards().map(|to| (to, query)).chain(relay.map(|to| (to, None))) {
+        let keeper = scope
+            .group
+            .is_none()
+            .then(|| self.keeper_of(&scope.filter, io))
+            .flatten();
+        let recalls = PeerBody::AwaitRecalls(());
+        let query_for = |to| query.or((keeper == Some(to)).then_some(&recalls));
+        for (to, query) in scope
+            .shards()
+            .map(|to| (to, query_for(to)))
+            .chain(relay.map(|to| (to, None)))
+        {
             if query.is_some() || !self.engine.has_done(to, self.engine.last_durable(to, io)) {
                 let call = Call::new(to, query.cloned(), frame_ref.clone(), part as u32);
                 self.call_topic_after_routes(call.lasting(), io);

@@ -208,14 +208,20 @@ pub(super) fn is_momentary(row: &QueueRow) -> bool {
 
 impl MqttService<'_> {
     /// Takes a message of the things service: an event in the shard of its account, or else in that of its topic.
-    pub(crate) fn tell_clients(&mut self, transaction: &mut Transaction, told: Deliver, io: &mut Io<'_>) {
+    pub(crate) fn tell_clients(
+        &mut self,
+        transaction: &mut Transaction,
+        from: ShardId,
+        told: Deliver,
+        io: &mut Io<'_>,
+    ) {
         let Some(message) = told
             .publication
             .messages
             .first()
             .filter(|message| is_private(&message.topic))
         else {
-            return self.topics().tell_readers(transaction, told, io);
+            return self.topics().tell_readers(transaction, from, told, io);
         };
         if let Ok(to) = Jid::parse(account_of(&told.publication.topic)) {
             let recipients = self.clients_subscribed(&to, &message.topic, io);

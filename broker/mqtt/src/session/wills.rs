@@ -271,7 +271,7 @@ impl MqttService<'_> {
     pub(crate) fn will_returns(
         &mut self,
         transaction: &mut Transaction,
-        Returned { mut will, routing }: Returned,
+        Returned { mut will, routing, .. }: Returned,
         io: &mut Io<'_>,
     ) {
         will.message.label_by_default(routing.default_label.as_deref());

@@ -144,7 +144,9 @@ impl PubsubService<'_> {
         let stanza = Arc::clone(&forward.stanza);
         let (mut replies, mut has_surplus) = (Vec::new(), false);
         let mut governed = Governed::at(self.engine.config(), &address.service, &origin, &forward.identity);
+        let lacking = self.lease_to_await(&address, io).filter(|_| !known.has_awaited_lease);
         let request = |evaluation: &mut Evaluation<'_>| {
+            evaluation.topic.awaits_lease = lacking.is_some();
             evaluation.governed = governed.take();
             evaluation.note_needs();
             evaluation.labels.identity = forward.identity.clone();
@@ -161,7 +163,7 @@ impl PubsubService<'_> {
             answer
         };
         let answer = self.at_node_knowing(&mut transaction, &address, &origin, &known.relations, io, request);
-        if let Some(governed) = governed.filter(|_| !matches!(answer, Err(Refusal::AskOwners))) {
+        if let Some(governed) = governed.filter(|_| !matches!(answer, Err(Refusal::AskOwners | Refusal::AskRoutes))) {
             governed.record(self.engine, &origin, io);
         }
         let reply = match answer {
@@ -176,6 +178,20 @@ impl PubsubService<'_> {
             }
             Err(Refusal::AskOwners) => return self.engine.wait_for_copies(Waiter::request(receipt, forward), io),
             Err(Refusal::AskQuota) => return self.node_asked(receipt, forward, address, known, io),
+            Err(Refusal::AskRoutes) => {
+                self.await_lease(&address, lacking.unwrap_or_default(), io);
+                let has_awaited_lease = true;
+                return self.node_asked(
+                    receipt,
+                    forward,
+                    address,
+                    Known {
+                        has_awaited_lease,
+                        ..known
+                    },
+                    io,
+                );
+            }
             Err(Refusal::ReadOrder(reading)) => {
                 let order = Box::new(ItemOrder { address, reading });
                 return self.engine.scan(receipt, forward, order, io);

@@ -39,6 +39,8 @@ pub(super) struct Known {
     pub(super) things: Things,
     /// The order of the node's items, where the request asks for one.
     pub(super) order: Option<Arc<[InOrder]>>,
+    /// It has waited for the lease of a filter.
+    pub(super) has_awaited_lease: bool,
 }
 
 /// The target of a query.

@@ -36,6 +36,8 @@ pub enum PubsubTask {
     GoOnClosing(NodeAddress),
     /// An account's shard has said whether the account may create a node.
     QuotaAnswered(Box<QuotaVerdict>),
+    /// An answer lets a SUBACK leave, and waits for the recalls of leases.
+    AfterRecalls(Box<Effect>),
     /// A scan has listed nodes for this request.
     Listed(Box<(Receipt, Forward, Listing)>),
     /// A scan has read the order of items for this request.
@@ -72,7 +74,9 @@ impl Service for PubsubService<'_> {
     fn tick(&mut self, io: &mut Io<'_>) {
         self.tick_pubsub(io);
         self.retry_parked_publishes(io);
+        self.migrate_routes(io);
         self.drop_inherited_routes(io);
+        self.stop_awaiting_leases(io);
         self.tick_leases(io);
         self.pubsub.topics.watches.expire(io.elapsed);
         self.pubsub.topics.retained_indexes.expire(io.elapsed);
@@ -80,6 +84,7 @@ impl Service for PubsubService<'_> {
 
     /// The closing of a node goes on with each commit, and causes durable effects. Successors replay the notifications.
     fn drain(&mut self, io: &mut Io<'_>) -> u64 {
+        self.stop_awaiting_leases(io);
         self.retry_parked_publishes(io);
         self.pubsub.closing.len() as u64
     }
@@ -90,6 +95,7 @@ impl Service for PubsubService<'_> {
             PubsubTask::Evict(evicting) => self.evict_slice(evicting, io),
             PubsubTask::GoOnClosing(address) => self.continue_closing(&address, io),
             PubsubTask::QuotaAnswered(verdict) => self.quota_answered(*verdict, io),
+            PubsubTask::AfterRecalls(answer) => self.answer_after_recalls(*answer, io),
             PubsubTask::Listed(listed) => {
                 let (receipt, request, listing) = *listed;
                 self.engine

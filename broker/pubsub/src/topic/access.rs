@@ -13,7 +13,7 @@ use heronry_broker_engine::engine::rights::Accounts;
 use heronry_broker_engine::engine::{Config, Creators};
 use heronry_broker_engine::link::ShardId;
 use heronry_broker_engine::link::mqtt::fleet::FleetRow;
-use heronry_broker_engine::link::mqtt::lease::Terms;
+use heronry_broker_engine::link::mqtt::lease::{Lacking, Terms};
 use heronry_broker_engine::link::mqtt::peer::account_of;
 use heronry_broker_engine::policy::{Bounds, Level};
 use heronry_broker_engine::tables::{Table, shard_key};
@@ -53,6 +53,7 @@ pub struct Access {
     pub(super) labels: Option<Bounds>,
     /// Under a lease, the shards with subscribers to the topic itself, whose routes only its own shard has.
     pub(super) shards: Vec<ShardId>,
+    pub(super) is_leased: bool,
 }
 
 impl Access {
@@ -108,7 +109,18 @@ impl Access {
             last_passed: LastPassed::default(),
             labels,
             shards: terms.shards.iter().map(|shard| ShardId(*shard as u16)).collect(),
+            is_leased: true,
         })
+    }
+
+    /// What another shard needs to add the subscribers of these filters to a routing.
+    pub(super) fn lacking(&self, filters: Vec<String>) -> Lacking {
+        let listed = self.readers.0.iter();
+        Lacking {
+            filters,
+            readers: self.readers.1.clone(),
+            listed_readers: listed.map(|(shard, it)| (shard.0.into(), it.clone())).collect(),
+        }
     }
 
     /// Whether both were read under the same policies, and have the labels of the same domain.
@@ -195,6 +207,7 @@ impl Evaluation<'_> {
             last_passed: LastPassed::of(node),
             labels: self.label_bounds(node),
             shards: Vec::new(),
+            is_leased: false,
             publishers: Accounts::new(!publishes(node, Affiliation::None), exceptions(publishes)),
             readers,
             delivers_notifications: config.deliver_notifications,

@@ -1,8 +1,8 @@
 //! Topics: the side of MQTT in the shard of a pubsub node.
 //!
 //! `node` is MQTT's part of a node's evaluation, `access` has the rights to publish and read, and `cache` keeps them so
-//! that QoS 0 reads no row. `publishing` takes messages, or `passing` if they need no row. `routes`, `patterns` and
-//! `group` find their subscribers, `sending` delivers them, and `retained` finds retained values, also by a `retained_index`.
+//! that QoS 0 reads no row. `publishing` takes messages, or `passing` if they need no row. `routes`, `route_rows`,
+//! `patterns`, `shapes` and `group` find their subscribers, `sending` delivers them, and `retained` finds retained values, also by a `retained_index`.
 //! `leases` let the shards of publishers do the passing.
 //! `history` applies a policy's `keep`, and `home` keeps other domains from making topics.
 //! `import` takes the retained values of another broker, and `recording` gives messages to streams.
@@ -33,10 +33,12 @@ mod publishing;
 pub mod recording;
 mod retained;
 mod retained_index;
+pub(crate) mod route_rows;
 mod routes;
 pub mod rows;
 pub mod screening;
 mod sending;
+pub mod shapes;
 pub(super) mod states;
 pub mod things;
 pub mod usage;
@@ -62,6 +64,7 @@ pub struct Topics {
     cache: cache::Cache,
     lending: leases::lending::Lending,
     borrowing: leases::borrowing::Borrowing,
+    awaited: leases::filters::Awaited,
     pub(crate) retained_indexes: retained_index::Indexes,
     /// Publishes that wait for their topic, in order. The open frames of connections bound them.
     parked: BTreeMap<String, VecDeque<publishing::Parked>>,

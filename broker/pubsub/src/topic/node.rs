@@ -39,6 +39,8 @@ pub(crate) struct AsTopic<'a> {
     pub(crate) things: super::screening::Things,
     /// The evaluation is of an iq request.
     pub(crate) is_answered: bool,
+    /// A publish has to wait for the lease of a filter.
+    pub(crate) awaits_lease: bool,
     /// Whether the streams have admitted the published items.
     pub(super) is_admitted: bool,
     /// Whether the publisher's shard has checked the payload.
@@ -146,15 +148,37 @@ impl Evaluation<'_> {
         }
     }
 
-    /// The shards with MQTT subscribers, perhaps repeated.
+    /// The shards that are known here to have MQTT subscribers, perhaps repeated.
     pub(crate) fn routed_shards(&self) -> Vec<ShardId> {
-        let topics = self
-            .topic
-            .topics
-            .filter(|topics| !topics.routes.is_empty() && self.has_topic_name());
-        topics.map_or_else(Vec::new, |topics| {
-            topics.routes.shards(self.address.entity(), &self.config.map)
-        })
+        let Some(topics) = self.topic.topics.filter(|_| self.has_topic_name()) else {
+            return Vec::new();
+        };
+        let (routes, topic, map) = (&topics.routes, self.address.entity(), &self.config.map);
+        let (mut shards, rows, at) = (
+            routes.copied_shards(topic, map),
+            self.rows.view(),
+            (map, self.own_slot()),
+        );
+        shards.extend(routes.shards_of_members(topic));
+        routes.kept.add_shards(&mut shards, topic, at, &rows);
+        for filter in routes.shapes.filters(topic) {
+            match self.config.shard_of(&filter) {
+                keeper if keeper == self.config.shard_of(topic) => {
+                    routes.kept.add_shards(&mut shards, &filter, at, &rows)
+                }
+                keeper => shards.extend_from_slice(topics.borrowing.last_routes(keeper, &filter)),
+            }
+        }
+        shards
+    }
+
+    /// The shards that may have MQTT subscribers, perhaps repeated.
+    pub(crate) fn reached_shards(&self) -> Vec<ShardId> {
+        let mut shards = self.routed_shards();
+        if let Some(topics) = self.topic.topics.filter(|_| self.has_topic_name()) {
+            shards.extend(topics.routes.shapes.shards(self.address.entity(), &self.config.map));
+        }
+        shards
     }
 
     /// Items have been published, with the security label of this name unless that is empty.
@@ -169,7 +193,7 @@ impl Evaluation<'_> {
             return;
         }
         self.topic.has_published = true;
-        let is_routed = node.config.deliver_notifications && !self.routed_shards().is_empty();
+        let is_routed = node.config.deliver_notifications && !self.reached_shards().is_empty();
         let is_recorded = self.is_recorded();
         if is_recorded && items.is_empty() {
             let nothing = Payload::new(bytes::Bytes::new(), None);

@@ -98,6 +98,8 @@ impl PubsubService<'_> {
             if publish.wants_lease && is_settled {
                 reply.lease = self.lend(from, &publish.topic, access, io);
             }
+        } else {
+            self.cache_routes(&publish.topic, io);
         }
         if call != 0 {
             transaction.cause(PeerBody::Reply(reply).to(from, call));
@@ -122,7 +124,10 @@ impl Topics {
     /// As [`PubsubService::unstored_access`], for QoS 0 only and without reading a row.
     pub fn cached_access(&self, engine: &Engine, topic: &str, client: &str, message: &Message) -> Option<Arc<Access>> {
         let account = account_of(client);
-        if !message.is_volatile() || !self.may_pass_on(engine, topic, account) {
+        if !message.is_volatile()
+            || !self.may_pass_on(engine, topic, account)
+            || !self.routes.are_cached(topic, true, engine)
+        {
             return None;
         }
         let access = self.cache.current(topic, engine);

@@ -18,9 +18,13 @@ use heronry_xmpp::jid;
 /// What stands between a pattern and its shard in the key of a route.
 const SEPARATOR: char = '\u{1}';
 
-/// The shards with subscribers of each pattern, each with the number of shards when its route was made.
+/// Patterns in a cluster. Beyond: filters get routes of their own, or a [shape](super::shapes).
+const PATTERNS_MAX: usize = 4096;
+
+/// The shards with subscribers of each pattern, each with the number of shards when its route was made; and the number of
+/// patterns.
 #[derive(Debug, Default)]
-pub(super) struct Patterns(Index<BTreeSet<(ShardId, u16)>>);
+pub(super) struct Patterns(pub(super) Index<BTreeSet<(ShardId, u16)>>, usize);
 
 /// The pattern that leads the messages of a client's qualified filter to this shard, if there is one. The filter has a
 /// wildcard, and a literal level besides the name: otherwise the pattern would match every topic.
@@ -79,10 +83,12 @@ impl Patterns {
         let (shard, then) = owner.split_once('/').unwrap_or((owner, "0"));
         let route = (ShardId(shard.parse().ok()?), then.parse().ok()?);
         let mut routes = self.0.get_mut(pattern).map(std::mem::take).unwrap_or_default();
+        self.1 -= usize::from(!routes.is_empty());
         match exists {
             true => routes.insert(route),
             false => routes.remove(&route),
         };
+        self.1 += usize::from(!routes.is_empty());
         self.0.set(pattern, Some(routes).filter(|routes| !routes.is_empty()));
         Some(())
     }
@@ -98,11 +104,12 @@ impl Patterns {
         self.0.wild_keys_from(from)
     }
 
-    /// Whether a pattern is for the clients of an account, and only other accounts have one with its filter. Each would send a
-    /// message to a further shard, so the first account keeps the filter.
+    /// Whether a pattern is new and one too many. It also is if it is for the clients of an account, and other accounts have one
+    /// with its filter. Each would send a message to a further shard, so the first account keeps the filter.
     pub(super) fn is_taken(&self, pattern: &str) -> bool {
         let (filter, naming) = pattern.split_once('\0').unwrap_or_default();
-        naming.contains('@') && self.0.get(pattern).is_none() && self.0.owners_of(filter).any(|it| it.contains('@'))
+        let has_rival = || naming.contains('@') && self.0.owners_of(filter).any(|it| it.contains('@'));
+        self.0.get(pattern).is_none() && (self.1 >= PATTERNS_MAX || has_rival())
     }
 
     /// Adds the shards in which a topic may have a subscriber. `may_be_inherited`: some routes are from before a split.

@@ -10,9 +10,7 @@ use crate::{PubsubService, Refusal, Waiver};
 use heronry_broker_engine::devices::{Cause, Incident, IncidentKind};
 use heronry_broker_engine::engine::{Io, Loss, Pressure, RefusalReason, Transaction};
 use heronry_broker_engine::link::address::NodeAddress;
-use heronry_broker_engine::link::mqtt::peer::{
-    EffectBody, PeerBody, Publish, Reply, Returned, Routing, account_of, session_id,
-};
+use heronry_broker_engine::link::mqtt::peer::{PeerBody, Publish, Reply, Returned, Routing, account_of, session_id};
 use heronry_broker_engine::link::mqtt::{FRAMES_MAX, LABEL_DENIED, reason_of};
 use heronry_broker_engine::link::{FrameId, ShardId};
 use heronry_broker_engine::policy::LabelDenial;
@@ -200,11 +198,10 @@ impl PubsubService<'_> {
                 .ok()
                 .flatten()
                 .map(|(access, at)| self.routing(&publish, &access, at, io));
-            let (will, routing) = (publish, routing.unwrap_or_default());
-            self.engine.enqueue_effect(
+            self.return_will(
                 transaction,
                 from,
-                EffectBody::Returned(Returned { will, routing }).into(),
+                Returned::new(publish, routing.unwrap_or_default()),
                 io,
             );
         } else if taken.is_err() && !is_will {

@@ -42,7 +42,8 @@ impl PubsubService<'_> {
             Some(true) | None => Reason::SUCCESS,
         };
         let mut transaction = transaction_of_topic(&read.filter);
-        transaction.cause(PeerBody::Reply(Reply::of(reason)).to(from, call));
+        let answer = PeerBody::Reply(Reply::of(reason)).to(from, call);
+        transaction.cause(crate::shard::PubsubTask::AfterRecalls(Box::new(answer)));
         self.engine.finish(transaction, io);
     }
 

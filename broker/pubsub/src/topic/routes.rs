@@ -2,33 +2,29 @@
 //!
 //! A filter without a wildcard has its route in the shard of its topic. One with a wildcard, and a member of a shared
 //! subscription, has one in every shard. Filters that differ only in the names of their subscribers share the route of a
-//! [pattern](super::patterns).
+//! [pattern](super::patterns), and other filters that are much alike share that of a [shape](super::shapes).
 //!
 //! A route from before a [split](heronry_broker_engine::split) is *inherited*: it leads to all successors of its shard, until all shards
 //! have announced their routes anew. That of a member needs no such care, since its client's name tells the successor.
-
-use std::collections::BTreeSet;
 
 use prost::Message;
 
 use super::access::Access;
 use super::group::Group;
 use super::patterns::Patterns;
-use super::rows::{SplitRow, shard_of_session};
+use super::route_rows::{Inheritance, Kept};
+use super::shapes::Shapes;
 use crate::PubsubService;
 use heronry_broker_engine::engine::rights::Accounts;
-use heronry_broker_engine::engine::{Io, Loss, RefusalReason, Transaction};
+use heronry_broker_engine::engine::{Engine, Event, Io, Loss, Output, RefusalReason, Transaction};
 use heronry_broker_engine::levels;
 use heronry_broker_engine::link::ShardId;
 use heronry_broker_engine::link::mqtt::peer::RouteRow;
 use heronry_broker_engine::link::mqtt::peer::{
-    Audience, HandOn, Member, Publication, Publish, Route, Routing, Share, account_of,
+    Audience, HandOn, Member, Publication, Publish, Routing, Share, account_of,
 };
-use heronry_broker_engine::rows::for_each_row;
 use heronry_broker_engine::shard_map::ShardMap;
-use heronry_broker_engine::tables::{Table, shard_key};
-use heronry_broker_engine::topic_index::{Index, is_wild};
-use heronry_rows::RowsError;
+use heronry_broker_engine::topic_index::Index;
 
 /// Bytes that name the clients which get one message by shared subscriptions, about 2 000 groups. Beyond: it is dropped
 /// for the others and counted.
@@ -37,42 +33,72 @@ const MEMBERS_BYTES_MAX: usize = 96 << 10;
 /// Members of a group that are offered one message and may not read it. Beyond: the message is lost for the group.
 const DECLINED_MAX: usize = 64;
 
-/// Inherited routes that are dropped in one tick.
-const DROPPED: usize = 512;
+/// Filters with a shape whose keepers one message asks. Beyond: it goes to all shards that may have a subscriber.
+const LACKING_MAX: usize = 4;
 
 #[derive(Debug, Default)]
 pub struct Routes {
-    /// By filter and shard, each with the number of shards when it was made.
+    /// The copied routes of wildcards by filter and shard, each with the number of shards when it was made.
     plain: Index<(ShardId, u16)>,
     patterns: Patterns,
+    pub(super) shapes: Shapes,
     /// By filter and group.
     shared: Index<Group>,
-    /// The keys of the inherited routes.
-    inherited: Vec<String>,
-    /// The shards that have announced all their routes since the last split.
-    heard: BTreeSet<ShardId>,
+    pub(super) kept: Kept,
+    pub(super) inheritance: Inheritance,
 }
 
 impl Routes {
-    pub(super) fn is_empty(&self) -> bool {
-        self.plain.is_empty() && self.patterns.is_empty() && self.shared.is_empty()
-    }
-
-    /// The key is a filter and a shard, or a filter, a group and a client, with zero bytes between them; or that of a
-    /// pattern.
-    pub(crate) fn set(&mut self, key: &str, row: Option<RouteRow>) {
-        let Some((name, client)) = group_and_client(key) else {
-            if self.patterns.set(key, row.is_some()).is_none() {
-                self.plain.set(key, row.map(|row| (row.target(), row.shards as u16)));
+    /// Takes a copied route. The key is a filter and a shard, or a filter, a group and a client, with zero bytes between them;
+    /// or that of a pattern or a shape.
+    pub(super) fn set(&mut self, key: &str, row: Option<RouteRow>) {
+        if let Some((name, client)) = group_and_client(key) {
+            let mut group = self.shared.get_mut(name).map(std::mem::take).unwrap_or_default();
+            group.set(client, row);
+            self.shared.set(name, Some(group).filter(|group| !group.is_empty()));
+        } else if self.shapes.set(key, row.is_some()).is_none() && self.patterns.set(key, row.is_some()).is_none() {
+            self.plain.set(key, row.map(|row| (row.target(), row.shards as u16)));
+            match row.is_some() || self.plain.contains(filter_in(key)) {
+                true => self.shapes.add_sample(filter_in(key)),
+                false => self.shapes.remove_sample(filter_in(key)),
             }
-            return;
-        };
-        let mut group = self.shared.get_mut(name).map(std::mem::take).unwrap_or_default();
-        group.set(client, row);
-        self.shared.set(name, Some(group).filter(|group| !group.is_empty()));
+        }
     }
 
-    /// Whether a filter has a route to a shard, by this key.
+    /// The shape for a qualified filter with a wildcard, unless too few filters are like it. `pattern` is that of its subscriber.
+    pub fn shape_for(&self, filter: &str, pattern: Option<&str>) -> Option<String> {
+        self.shapes.shape_for(filter, pattern, &self.patterns)
+    }
+
+    /// Whether any shard has announced this shape.
+    pub fn has_shape(&self, shape: &str) -> bool {
+        self.shapes.contains(shape)
+    }
+
+    /// Lets a filter with a copied route count for the shapes of others.
+    pub fn add_sample(&mut self, filter: &str) {
+        self.shapes.add_sample(filter);
+    }
+
+    /// Whether a topic matches a shape.
+    pub fn is_shaped(&self, topic: &str) -> bool {
+        !self.shapes.filters(topic).is_empty()
+    }
+
+    /// Whether this shard can route a message of a topic without reading a row.
+    #[inline]
+    pub fn are_cached(&self, topic: &str, is_here: bool, engine: &Engine) -> bool {
+        let is_cached = |filter: &String| self.kept.contains(filter) || engine.config().shard_of(filter) != engine.id();
+        (!is_here || self.kept.contains(topic))
+            && (self.shapes.is_empty() || self.shapes.filters(topic).iter().all(is_cached))
+    }
+
+    /// Whether a shared subscription without a wildcard has this topic.
+    pub(super) fn has_group(&self, topic: &str) -> bool {
+        self.shared.contains(topic)
+    }
+
+    /// Whether a filter with a wildcard has a copied route to a shard, by this key.
     pub fn contains(&self, key: &str) -> bool {
         self.plain.get(key).is_some()
     }
@@ -99,7 +125,7 @@ impl Routes {
 
     /// Whether a shard has announced all its routes since the last split.
     pub fn has_heard(&self, shard: ShardId) -> bool {
-        self.heard.contains(&shard)
+        self.inheritance.heard.contains(&shard)
     }
 
     /// The members of the shared subscriptions that match a topic, each with the key of its group.
@@ -119,117 +145,52 @@ impl Routes {
         self.other_member(share, client).is_some_and(|row| row.rank() == 0)
     }
 
-    /// The shards that may get a topic's messages, perhaps repeated.
-    pub(crate) fn shards(&self, topic: &str, map: &ShardMap) -> Vec<ShardId> {
-        let (mut shards, groups) = (self.plain_shards(topic, map), self.shared.matching(topic).into_iter());
-        shards.extend(groups.flat_map(|(_, group)| group.shards()));
-        shards
+    /// The shards with members of the shared subscriptions that match a topic, perhaps repeated.
+    pub(super) fn shards_of_members(&self, topic: &str) -> impl Iterator<Item = ShardId> + use<'_> {
+        let groups = self.shared.matching(topic).into_iter();
+        groups.flat_map(|(_, group)| group.shards())
     }
 
-    /// The shards with subscribers to a topic itself; `None` if a shared subscription is among those.
-    pub(super) fn own_shards(&self, topic: &str, map: &ShardMap) -> Option<Vec<u32>> {
-        let is_own = |key: &str| filter_in(key) == topic;
-        let routes = self.plain.matching(topic).into_iter().filter(|(key, _)| is_own(key));
-        let shards = routes.flat_map(|(_, (shard, then))| map.successors(*shard, *then));
-        let is_shared = self.shared.matching(topic).iter().any(|(key, _)| is_own(key));
-        (!is_shared).then(|| shards.map(|shard| shard.0.into()).collect())
-    }
-
-    /// As [`Self::shards`], without shared subscriptions.
-    fn plain_shards(&self, topic: &str, map: &ShardMap) -> Vec<ShardId> {
-        let routes = self.plain.matching(topic).into_iter();
-        let mut shards = match self.inherited.is_empty() {
-            true => routes.map(|(_, (shard, _))| *shard).collect(),
-            false => routes
+    /// The shards to which the copied routes of filters and patterns lead a topic's messages, perhaps repeated.
+    pub(super) fn copied_shards(&self, topic: &str, map: &ShardMap) -> Vec<ShardId> {
+        let (routes, may_be_inherited) = (self.plain.matching(topic).into_iter(), self.inheritance.from.is_some());
+        let mut shards = match may_be_inherited {
+            false => routes.map(|(_, (shard, _))| *shard).collect(),
+            true => routes
                 .flat_map(|(_, (shard, then))| map.successors(*shard, *then))
                 .collect(),
         };
-        self.patterns
-            .add_shards(&mut shards, topic, map, !self.inherited.is_empty());
+        self.patterns.add_shards(&mut shards, topic, map, may_be_inherited);
         shards
     }
 }
 
 impl PubsubService<'_> {
-    /// Adds, changes or removes a route.
-    pub fn set_route(&mut self, transaction: &mut Transaction, route: Route, io: &mut Io<'_>) {
-        // The holders of leases have the routes of wildcards themselves. One route too many is harmless.
-        match filter_in(&route.key) {
-            filter if is_wild(filter) => {}
-            topic if route.row.is_none() => self.recall_own_lease(topic, io),
-            topic => self.recall_lease(topic, io),
-        }
-        self.pubsub.topics.routes.set(&route.key, route.row);
-        let key = shard_key(Table::MqttRoute, self.engine.own_slot(), route.key.as_bytes());
-        match route.row {
-            Some(row) => transaction.put(key, &row),
-            None => transaction.delete(key),
-        }
+    /// Adds the shards with a route for a topic or a filter that this shard keeps.
+    #[inline]
+    pub(super) fn add_kept_routes(&self, shards: &mut Vec<ShardId>, name: &str, io: &Io<'_>) {
+        let (at, rows) = (
+            (&self.engine.config().map, self.engine.own_slot()),
+            self.engine.rows(io),
+        );
+        self.pubsub.topics.routes.kept.add_shards(shards, name, at, &rows);
     }
 
-    /// Takes a route from its row at the start of a term; `None` if that is damaged.
-    pub fn load_route(&mut self, key: &[u8], value: &[u8]) -> Option<()> {
-        let routes = shard_key(Table::MqttRoute, self.engine.own_slot(), &[]);
-        let (config, known) = (self.engine.config(), &mut self.pubsub.topics.routes);
-        let name = std::str::from_utf8(key.get(routes.len()..)?).ok()?;
-        let mut row = RouteRow::decode(value).ok()?;
-        match group_and_client(name) {
-            Some((_, client)) => row.shard = shard_of_session(config, client, row.shard, row.shards),
-            None if row.shards != u32::from(config.map.after_split()) => known.inherited.push(name.to_owned()),
-            None => {}
-        }
-        known.set(name, Some(row));
-        Some(())
-    }
-
-    /// Reads which shards have announced their routes since the last split, at the start of a term.
-    ///
-    /// # Errors
-    /// When a row cannot be read.
-    pub fn load_announcements(&mut self, io: &Io<'_>) -> Result<(), RowsError> {
-        let (config, known) = (self.engine.config(), &mut self.pubsub.topics.routes);
-        if config.map.after_split() > 0 {
-            let prefix = SplitRow::Announced.key(self.engine.own_slot(), None);
-            for_each_row(io.rows, &prefix, |key, _| {
-                known.heard.insert(ShardId(u16::from_be_bytes(*key.last_chunk()?)));
-                Some(())
-            })?;
-        }
-        Ok(())
-    }
-
-    /// Notes that a shard has announced all its routes since the last split.
-    pub fn routes_announced(&mut self, transaction: &mut Transaction, by: ShardId) {
-        self.pubsub.topics.routes.heard.insert(by);
-        transaction.put(SplitRow::Announced.key(self.engine.own_slot(), Some(by.0)), &());
-    }
-
-    /// Drops the next inherited routes, once all shards have announced theirs.
-    pub(crate) fn drop_inherited_routes(&mut self, io: &mut Io<'_>) {
-        let Routes { inherited, heard, .. } = &mut self.pubsub.topics.routes;
-        if inherited.is_empty() || heard.len() < usize::from(self.engine.config().map.shards()) {
-            return;
-        }
-        let dropped = inherited.split_off(inherited.len().saturating_sub(DROPPED));
-        if inherited.is_empty() {
-            inherited.shrink_to_fit();
-        }
-        let mut transaction = Transaction::of_shard();
-        for key in dropped {
-            self.set_route(&mut transaction, Route { key, row: None }, io);
-        }
-        self.engine.finish(transaction, io);
-    }
-
-    /// Where a message goes that its topic has taken at this stamp.
+    /// Where a message goes that its topic has taken at this stamp. The routing of a sequenced message may
+    /// [lack](Routing::lacking) routes.
     pub(super) fn routing(&mut self, publish: &Publish, access: &Access, at: u64, io: &mut Io<'_>) -> Routing {
-        let acknowledged = usize::from(publish.message.qos > 0);
+        let (topic, acknowledged) = (&*publish.topic, usize::from(publish.message.qos > 0));
+        let (mut audiences, mut lacking) = (Vec::new(), None);
+        if access.delivers_notifications {
+            let lacking_max = if publish.is_sequenced { LACKING_MAX } else { 0 };
+            let (shards, filters) = self.subscribed_shards(topic, access, lacking_max, io);
+            audiences = self.audiences_in(shards, topic, access, acknowledged, io);
+            lacking = (!filters.is_empty()).then(|| Box::new(access.lacking(filters)));
+        }
         Routing {
             at,
-            audiences: match access.delivers_notifications {
-                true => self.audiences(&publish.topic, access, acknowledged, io),
-                false => Vec::new(),
-            },
+            audiences,
+            lacking,
             drops_payload: !access.delivers_payloads,
             is_stored_later: false,
             is_closed: access.is_closed(),
@@ -250,6 +211,63 @@ impl PubsubService<'_> {
         acknowledged: usize,
         io: &mut Io<'_>,
     ) -> Vec<Audience> {
+        let (shards, _) = self.subscribed_shards(topic, access, 0, io);
+        self.audiences_in(shards, topic, access, acknowledged, io)
+    }
+
+    /// The shards with subscribers to a topic, without groups, and up to `lacking_max` filters whose routes are not known here.
+    /// If there are more, the shards are all that may have a subscriber.
+    fn subscribed_shards(
+        &mut self,
+        topic: &str,
+        access: &Access,
+        lacking_max: usize,
+        io: &mut Io<'_>,
+    ) -> (Vec<ShardId>, Vec<String>) {
+        let routes = &self.pubsub.topics.routes;
+        let (mut shards, mut filters) = (
+            routes.copied_shards(topic, &self.engine.config().map),
+            routes.shapes.filters(topic),
+        );
+        shards.extend_from_slice(&access.shards);
+        if !access.is_leased {
+            self.add_kept_routes(&mut shards, topic, io);
+        }
+        filters.retain(|filter| !self.add_known_routes(&mut shards, filter, io));
+        if filters.len() > lacking_max {
+            shards.extend(
+                self.pubsub
+                    .topics
+                    .routes
+                    .shapes
+                    .shards(topic, &self.engine.config().map),
+            );
+            io.out.push(Output::Count(Event::Lease("missed-for-filter")));
+            for filter in filters.drain(..).take(LACKING_MAX) {
+                self.ask_for_routes(&filter, io);
+            }
+        }
+        (shards, filters)
+    }
+
+    /// Reads the routes that this shard keeps for one of its topics, so that the topic's next message is routine.
+    pub(super) fn cache_routes(&mut self, topic: &str, io: &Io<'_>) {
+        if !self.pubsub.topics.routes.are_cached(topic, true, self.engine) {
+            self.add_kept_routes(&mut Vec::new(), topic, io);
+            for filter in self.pubsub.topics.routes.shapes.filters(topic) {
+                self.add_known_routes(&mut Vec::new(), &filter, io);
+            }
+        }
+    }
+
+    fn audiences_in(
+        &mut self,
+        mut shards: Vec<ShardId>,
+        topic: &str,
+        access: &Access,
+        acknowledged: usize,
+        io: &mut Io<'_>,
+    ) -> Vec<Audience> {
         let (mut members, left_out) = self.next_members(topic, access, acknowledged > 0);
         if left_out > 0 {
             io.count_refusal(RefusalReason::MqttGroups);
@@ -261,8 +279,7 @@ impl PubsubService<'_> {
             let shares = members.iter_mut().filter_map(|(_, member)| member.share.as_mut());
             shares.for_each(|share| share.at = at);
         }
-        let mut shards = self.pubsub.topics.routes.plain_shards(topic, &self.engine.config().map);
-        shards.extend(members.iter().map(|(shard, _)| shard).chain(&access.shards));
+        shards.extend(members.iter().map(|(shard, _)| shard));
         shards.sort_unstable();
         shards.dedup();
         let audience = |shard| {
@@ -360,12 +377,12 @@ impl PubsubService<'_> {
 }
 
 /// The qualified filter with which the key of a route begins.
-fn filter_in(key: &str) -> &str {
+pub(super) fn filter_in(key: &str) -> &str {
     key.split_once('\0').map_or(key, |(filter, _)| filter)
 }
 
 /// The group and the client in the key of a route, if that is a member's.
-fn group_and_client(key: &str) -> Option<(&str, &str)> {
+pub(super) fn group_and_client(key: &str) -> Option<(&str, &str)> {
     key.rsplit_once('\0').filter(|(name, _)| name.contains('\0'))
 }
 

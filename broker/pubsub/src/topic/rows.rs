@@ -32,6 +32,8 @@ pub enum SplitRow {
     Cut = 0,
     /// (shard): it has announced all its routes under the present map.
     Announced = 1,
+    /// (number of shards): no inherited route is left. Not below feature level 31.
+    Dropped = 2,
 }
 
 impl SplitRow {

@@ -251,7 +251,7 @@ impl PubsubService<'_> {
             (to, EffectBody::Screened(Screened::of_will(account, screened)))
         } else {
             let (will, routing) = (screened.will, Routing::default());
-            (from, EffectBody::Returned(Returned { will, routing }))
+            (from, EffectBody::Returned(Returned::new(will, routing)))
         };
         self.engine.enqueue_effect(transaction, to, effect.into(), io);
     }

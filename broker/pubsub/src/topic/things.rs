@@ -12,6 +12,7 @@ use heronry_broker_engine::devices::Incident;
 use heronry_broker_engine::engine::rights::Denial;
 use heronry_broker_engine::engine::{Config, Engine, Io, RefusalReason, Transaction};
 use heronry_broker_engine::levels;
+use heronry_broker_engine::link::ShardId;
 use heronry_broker_engine::link::mqtt::peer::{Audience, Deliver, EffectBody, Member, Publication};
 use heronry_broker_engine::link::mqtt::things::Screened;
 use heronry_broker_engine::topic_index::unqualified;
@@ -178,8 +179,13 @@ impl PubsubService<'_> {
     }
 
     /// Sends a message of the things service to those subscribers of its topic that are its readers.
-    pub fn tell_readers(&mut self, transaction: &mut Transaction, told: Deliver, io: &mut Io<'_>) {
-        let mut audiences = self.audiences(&told.publication.topic, &Access::of_readers(told.readers), 1, io);
+    pub fn tell_readers(&mut self, transaction: &mut Transaction, from: ShardId, told: Deliver, io: &mut Io<'_>) {
+        let (topic, mut access) = (&told.publication.topic, Access::of_readers(told.readers));
+        // The message may answer a subscription in the thing's shard, whose route is still on its way to a keeper.
+        access
+            .shards
+            .extend(self.pubsub.topics.routes.is_shaped(topic).then_some(from));
+        let mut audiences = self.audiences(topic, &access, 1, io);
         for member in audiences.iter_mut().flat_map(|audience| &mut audience.members) {
             // The member that it would be handed on to may be no reader.
             member.share = None;

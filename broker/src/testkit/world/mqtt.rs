@@ -227,6 +227,14 @@ impl World {
         assert!(self.hosts.iter().all(|host| host.shard.engine.feature_level() == level));
     }
 
+    /// Gives all shards a higher feature level, and lets nothing happen yet.
+    pub fn raise_level(&mut self, level: u32) {
+        self.shard_config.feature_level = level;
+        self.hosts
+            .iter_mut()
+            .for_each(|host| host.shard.set_feature_level(level));
+    }
+
     /// Changes the configuration of all shards, and of their next leaders.
     pub fn configure(&mut self, change: impl Fn(&mut crate::shard::Config)) {
         change(&mut self.shard_config);

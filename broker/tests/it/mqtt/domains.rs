@@ -403,6 +403,8 @@ fn a_removed_domain_leaves_nothing_to_its_successor_and_takes_nothing_of_others(
         world.leave_silently(away);
     }
     assert_eq!(world.rows_in(Table::MqttFilter), 2);
+    (0..40).for_each(|serial| _ = world.subscribe(inside, &format!("cmd/{serial}/#"), options(1)));
+    assert!(world.rows_in(Table::MqttKeptRoute) > 0);
 
     world.change_domain(DomainChange::to(ACME, DomainState::Removing));
     for account in [ROOT, YVE, ZED] {
@@ -421,6 +423,7 @@ fn a_removed_domain_leaves_nothing_to_its_successor_and_takes_nothing_of_others(
     world.sleep(5);
     assert_eq!((rows(&world), world.rows_in(Table::MqttFilter)), ([1, 1, 1, 0], 1));
     assert!(!world.session_index().iter().any(|entry| entry.contains(ACME)));
+    assert_eq!(world.routes(), 3, "only the copies for Ann's filter");
     // The items of deleted nodes go a few with each tick.
     assert!(world.until(200, |world| world.rows_in(Table::PubsubItem) == 1));
     let again = world.change_domain(DomainChange::to(ACME, DomainState::Added));

@@ -267,11 +267,12 @@ fn a_new_leader_has_few_subscriptions_in_memory_and_withdraws_no_route() {
     world.leave_all();
     world.get_over_split();
     world.configure(|config| config.limits.mqtt.topic_cache_bytes = 0);
-    let routes = world.own_rows(Table::MqttRoute);
+    let routes_of = |world: &World| [Table::MqttRoute, Table::MqttCopiedRoute].map(|table| world.own_rows(table));
+    let routes = routes_of(&world);
     world.replace_leaders_at_once();
     assert!(world.each_shard().all(|shard| probe::cached_subscriptions(shard) <= 4));
     world.get_over_split();
-    assert_eq!(world.own_rows(Table::MqttRoute), routes);
+    assert_eq!(routes_of(&world), routes);
     world.assert_reached(&fleet);
     let publisher = world.client("ann/z");
     world.publish(publisher, message("z/1/state", "x", 1));

@@ -154,17 +154,52 @@ fn a_suback_waits_for_the_holder_of_a_lease_and_no_longer_than_that_counts() {
 }
 
 #[test]
+fn a_suback_that_waits_for_a_holder_holds_up_no_commit_and_no_next_leader_hurries_it() {
+    for (is_inherited, is_shared) in [(false, false), (true, false), (true, true)] {
+        let mut lent = Lent::new(1, false);
+        let user = USERS
+            .into_iter()
+            .find(|it| lent.world.shard_of(&desk(it).bare()) == lent.lender);
+        lent.world.stall(Stall::Shard(lent.holder));
+        if is_inherited {
+            lent.replace_lender();
+        }
+        let client = lent.subscribing(&format!("{}{}", if is_shared { "$share/g/" } else { "" }, lent.topic));
+        for round in 0..2 {
+            lent.pass_quarters(2);
+            let bystander = lent
+                .world
+                .client_with(&format!("{}/{round}", user.unwrap()), lasting(100));
+            assert_eq!(lent.world.reason(bystander), Reason::SUCCESS);
+            assert!(!lent.is_answered(client));
+            lent.replace_lender();
+        }
+        lent.world.go_on();
+        lent.world.drain();
+        assert!(lent.is_answered(client));
+        lent.publish("x", 1);
+        assert_eq!(lent.world.got(client), lent.line("x"));
+    }
+}
+
+#[test]
 fn held_batches_take_only_so_many_records_with_qos_0() {
     let mut lent = Lent::new(1, false);
-    lent.world.put_stream(crate::streams::stream("s", "#"));
+    let other = lent.world.topic_of_each_shard()[3 - lent.holder - lent.lender].clone();
+    lent.world.put_stream(crate::streams::stream("s", &other));
     let user = USERS
         .into_iter()
         .find(|it| lent.world.shard_of(&desk(it).bare()) == lent.lender);
     let flood = lent.world.client(&format!("{}/flood", user.unwrap()));
     lent.world.stall(Stall::Shard(lent.holder));
-    lent.subscribing(&lent.topic.clone());
-    lent.world.drain();
-    let other = lent.world.topic_of_each_shard()[3 - lent.holder - lent.lender].clone();
+    let setter = lent.world.client(&format!("{}/setter", lent.reader));
+    lent.world.publish(
+        setter,
+        Publish {
+            retain: true,
+            ..message(&lent.topic, "x", 0)
+        },
+    );
     (0..400).for_each(|_| lent.world.publish(flood, message(&other, &"x".repeat(1 << 16), 0)));
     lent.world.go_on();
     lent.world.drain();

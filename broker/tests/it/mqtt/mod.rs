@@ -36,6 +36,7 @@ pub(crate) mod rules;
 pub(crate) mod rules_in_xmpp;
 mod sessions;
 mod shadows;
+mod shapes;
 mod sleeping;
 mod sparkplug;
 mod splits;
@@ -64,13 +65,14 @@ use heronry_xmpp::xml::{Element, Limits, StreamPrefixes};
 pub(crate) const USERS: [&str; 6] = ["ann", "bob", "cy", "dan", "eve", "fay"];
 
 /// The tables that these tests back up and restore.
-pub(crate) const TABLES: [Table; 10] = [
+pub(crate) const TABLES: [Table; 11] = [
     Table::MqttSession,
     Table::MqttSubscription,
     Table::MqttFilter,
     Table::MqttQueue,
     Table::MqttReceived,
     Table::MqttRoute,
+    Table::MqttCopiedRoute,
     Table::MqttRetained,
     Table::MqttProgress,
     Table::MqttSequenced,

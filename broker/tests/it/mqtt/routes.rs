@@ -13,9 +13,20 @@ impl World {
         Vec::from_iter((0..SIZE).map(|id| self.subscriber(&format!("bob/{id}"), &format!("c/{id}/#"), 1)))
     }
 
-    fn routes(&mut self) -> usize {
+    pub(super) fn routes(&mut self) -> usize {
         self.get_over_split();
-        self.own_rows(Table::MqttRoute).concat().len()
+        self.route_rows()
+    }
+
+    /// The rows of routes of all kinds.
+    pub(super) fn route_rows(&self) -> usize {
+        let tables = [
+            Table::MqttRoute,
+            Table::MqttCopiedRoute,
+            Table::MqttKeptRoute,
+            Table::MqttShaped,
+        ];
+        tables.map(|table| self.own_rows(table).concat().len()).iter().sum()
     }
 
     /// Each client of a [`Self::named_fleet`] gets its own command, and no other.

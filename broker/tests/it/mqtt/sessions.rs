@@ -27,10 +27,7 @@ fn a_session_keeps_messages_until_it_expires_or_starts_clean() {
         assert_eq!(world.reconnect(client), is_kept);
         assert!(world.clients[client].messages.iter().all(|got| !got.dup));
         assert_eq!(world.got(client).len(), if is_kept { 20 } else { 0 });
-        assert_eq!(
-            (world.rows_in(Table::MqttQueue), world.rows_in(Table::MqttRoute) > 0),
-            (0, is_kept)
-        );
+        assert_eq!((world.rows_in(Table::MqttQueue), world.route_rows() > 0), (0, is_kept));
     }
 }
 

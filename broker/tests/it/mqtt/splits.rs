@@ -202,7 +202,7 @@ fn a_publish_goes_only_to_the_shards_of_subscribers_after_splits() {
             world.stop_subscribing(client, filter);
         }
         world.sleep(1);
-        assert_eq!(world.own_rows(Table::MqttRoute).concat(), []);
+        assert_eq!(world.route_rows(), 0);
     }
 }
 
@@ -308,7 +308,7 @@ fn a_fleet_keeps_its_sessions_across_a_split_and_ends_with_its_account() {
             [Table::MqttSession, Table::MqttMember].map(|table| world.rows_in(table)),
             [1, 0]
         );
-        for table in [Table::MqttFleet, Table::MqttRoute] {
+        for table in [Table::MqttFleet, Table::MqttRoute, Table::MqttCopiedRoute] {
             assert_eq!(world.own_rows(table).concat(), [], "seed {seed}: {table:?}");
         }
     }

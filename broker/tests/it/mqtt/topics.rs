@@ -209,10 +209,7 @@ fn no_local_and_unsubscribe_stop_deliveries() {
     world.publish(other, message("t", "2", 1));
     assert_eq!([world.got(other), world.got(own)], [["t 1"], ["t 2"]]);
     world.leave_silently(own);
-    assert_eq!(
-        (world.rows_in(Table::MqttRoute), world.rows_in(Table::MqttSubscription)),
-        (0, 0)
-    );
+    assert_eq!((world.route_rows(), world.rows_in(Table::MqttSubscription)), (0, 0));
 }
 
 #[test]

@@ -266,6 +266,8 @@ fn what_users_had_is_there_after_a_restore_and_no_table_is_forgotten() {
     seen.extend(crate::mqtt::TABLES.map(|table| table as u8));
     // `mqtt::index` has another label.
     seen.insert(Table::MqttFilterLabel as u8);
+    // `mqtt::shapes` makes these anew.
+    seen.extend([Table::MqttKeptRoute as u8, Table::MqttShaped as u8]);
     // A backup has no wills.
     seen.insert(Table::MqttWill as u8);
     // A restored cluster has its own splits.

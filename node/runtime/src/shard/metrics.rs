@@ -146,8 +146,8 @@ pub const METRICS: &[Metric] = &[
         .with(&[("cause", "`evicted` (to make room for another node), `expired` (by a policy's `expire_after`)")])
         .each(&[&["evicted", "expired"]]),
     Metric::counter("heronry_mqtt_topic_leases_total", "Leases under which the shard of a publisher routes a topic's messages without asking")
-        .with(&[("event", "`granted`, `recalled` (before a change), `waited-out` (a shard has not answered a recall, and commits have waited for up to 3.5 s)")])
-        .each(&[&["granted", "recalled", "waited-out"]]),
+        .with(&[("event", "`granted`, `recalled` (before a change), `waited-out` (a shard has not answered a recall, and commits or SUBACKs have waited for up to 3.5 s), `asked-for-filter` (the shard with the route of a device's wildcard was asked), `missed-for-filter` (a message went to all shards instead)")])
+        .each(&[&["granted", "recalled", "waited-out", "asked-for-filter", "missed-for-filter"]]),
     Metric::counter("heronry_pubsub_payloads_invalid_total", "Published payloads that do not have the format of their topic, or do not fit its schema")
         .with(&[("outcome", "`refused`, `accepted` (the topic only counts them)")])
         .each(&[&["refused", "accepted"]]),

@@ -1,12 +1,12 @@
 //! Holds: a batch that ends a promise to another shard is proposed once that shard knows, or the promise has run out.
 //!
 //! Later batches wait behind it. No committed row contradicts a promise that still counts, so a next leader may answer
-//! from the rows at once.
+//! from the rows at once. A hold of *answers* lets batches pass, and so needs a next leader that waits too.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use crate::engine::{BatchNo, Engine, Event, Io, Output};
+use crate::engine::{BatchNo, Effect, Engine, Event, Io, Output};
 use crate::link::ShardId;
 use heronry_rows::Batch;
 
@@ -19,6 +19,10 @@ const BYTES_MAX: usize = 16 << 20;
 pub(crate) struct Holds {
     /// By the shard that they wait for, the oldest first. No queue is empty.
     open: BTreeMap<ShardId, VecDeque<Hold>>,
+    /// The same for holds of answers, each with its number and its deadline.
+    of_answers: BTreeMap<ShardId, VecDeque<(u64, Duration)>>,
+    /// Each with the number of the last hold that it waits for.
+    answers: VecDeque<(u64, Effect)>,
     batches: VecDeque<(BatchNo, Batch)>,
     bytes: usize,
     /// The number of the last one.
@@ -48,16 +52,6 @@ impl Holds {
         self.bytes >= BYTES_MAX
     }
 
-    /// Ends the holds whose time is over.
-    pub(crate) fn expire(&mut self, io: &mut Io<'_>) {
-        for holds in self.open.values_mut() {
-            while holds.pop_front_if(|hold| hold.until <= io.elapsed).is_some() {
-                io.out.push(Output::Count(Event::Lease("waited-out")));
-            }
-        }
-        self.release(io);
-    }
-
     fn release(&mut self, io: &mut Io<'_>) {
         self.open.retain(|_, holds| !holds.is_empty());
         let first = self.open.values().filter_map(|holds| Some(holds.front()?.from)).min();
@@ -82,16 +76,66 @@ impl Engine {
         number
     }
 
+    /// As [`Self::hold_batches`], but only [`Self::defer_after_holds`] waits.
+    pub fn hold_answers(&mut self, peer: ShardId, until: Duration) -> u64 {
+        self.holds.last += 1;
+        let holds = self.holds.of_answers.entry(peer).or_default();
+        holds.push_back((self.holds.last, until));
+        self.holds.last
+    }
+
+    /// Queues an answer for when all holds so far have ended.
+    pub fn defer_after_holds(&mut self, answer: Effect) {
+        match self.holds.open.is_empty() && self.holds.of_answers.is_empty() {
+            true => self.defer(answer),
+            false => self.holds.answers.push_back((self.holds.last, answer)),
+        }
+    }
+
     /// The number of the last hold that waits for a shard.
     pub fn last_hold(&self, peer: ShardId) -> Option<u64> {
-        Some(self.holds.open.get(&peer)?.back()?.number)
+        let of_answers = self.holds.of_answers.get(&peer).and_then(|holds| Some(holds.back()?.0));
+        of_answers.max(self.holds.open.get(&peer).and_then(|holds| Some(holds.back()?.number)))
     }
 
     /// Ends the holds for a shard up to a number.
     pub fn end_holds(&mut self, peer: ShardId, through: u64, io: &mut Io<'_>) {
         if let Some(holds) = self.holds.open.get_mut(&peer) {
             while holds.pop_front_if(|hold| hold.number <= through).is_some() {}
-            self.holds.release(io);
+        }
+        if let Some(holds) = self.holds.of_answers.get_mut(&peer) {
+            while holds.pop_front_if(|(number, _)| *number <= through).is_some() {}
+        }
+        self.release_held(io);
+    }
+
+    /// Ends the holds whose time is over.
+    pub(crate) fn expire_holds(&mut self, io: &mut Io<'_>) {
+        for holds in self.holds.open.values_mut() {
+            while holds.pop_front_if(|hold| hold.until <= io.elapsed).is_some() {
+                io.out.push(Output::Count(Event::Lease("waited-out")));
+            }
+        }
+        for holds in self.holds.of_answers.values_mut() {
+            while holds.pop_front_if(|(_, until)| *until <= io.elapsed).is_some() {
+                io.out.push(Output::Count(Event::Lease("waited-out")));
+            }
+        }
+        self.release_held(io);
+    }
+
+    fn release_held(&mut self, io: &mut Io<'_>) {
+        self.holds.release(io);
+        self.holds.of_answers.retain(|_, holds| !holds.is_empty());
+        let of_batches = self.holds.open.values().filter_map(|holds| Some(holds.front()?.number));
+        let of_answers = self
+            .holds
+            .of_answers
+            .values()
+            .filter_map(|holds| Some(holds.front()?.0));
+        let first = of_batches.chain(of_answers).min().unwrap_or(u64::MAX);
+        while let Some((_, answer)) = self.holds.answers.pop_front_if(|(last, _)| *last < first) {
+            self.defer(answer);
         }
     }
 }

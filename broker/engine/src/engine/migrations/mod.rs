@@ -28,6 +28,8 @@ pub enum Migration {
     Subscriptions = 1,
     /// The index of MQTT sessions.
     Sessions = 2,
+    /// The move of the routes that every shard has into a table of their own.
+    Routes = 4,
     /// The marks on the copies of owners that a shard needs. It begins again after a split or a restore, as does the next.
     NeededOwners = 6,
     /// The deletion of the other copies.
@@ -39,6 +41,7 @@ impl Migration {
     pub const ALL: &'static [Self] = &[
         Self::Subscriptions,
         Self::Sessions,
+        Self::Routes,
         Self::NeededOwners,
         Self::UnneededOwners,
     ];
@@ -48,6 +51,7 @@ impl Migration {
         match self {
             Self::Subscriptions => "subscriptions",
             Self::Sessions => "sessions",
+            Self::Routes => "routes",
             Self::NeededOwners => "needed_owners",
             Self::UnneededOwners => "unneeded_owners",
         }
@@ -58,6 +62,7 @@ impl Migration {
         match self {
             Self::Subscriptions => &[Table::MqttFilter, Table::MqttFilterLabel],
             Self::Sessions => &[Table::MqttSessionIndex],
+            Self::Routes => &[Table::MqttCopiedRoute, Table::MqttKeptRoute, Table::MqttShaped],
             Self::NeededOwners | Self::UnneededOwners => &[],
         }
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::engine::rights::Accounts;
+use crate::link::ShardId;
 
 /// Lets the shard of a publisher route the further messages of a topic. It renews all leases between the two shards.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -63,6 +64,47 @@ pub struct Renewal {
     /// answer grants that. Older programs leave it out of their answer.
     #[prost(string, optional, tag = "3")]
     pub vacant_filter: Option<String>,
+}
+
+/// A question to the shard that keeps the routes of a filter with a shape, or its answer. Not below feature level 31.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct FilterRoutes {
+    /// The qualified filter.
+    #[prost(string, tag = "1")]
+    pub filter: String,
+    /// As in [`Renewal`].
+    #[prost(uint64, tag = "2")]
+    pub asked_at: u64,
+    /// The [term](crate::link::Term::ordinal) of the leader whose clock that is.
+    #[prost(uint64, tag = "3")]
+    pub asked_in: u64,
+    /// The question wants a lease, and the answer grants one. That renews all leases between the two shards.
+    #[prost(bool, tag = "4")]
+    pub is_lent: bool,
+    /// In the answer, the shards with subscribers.
+    #[prost(uint32, repeated, tag = "5")]
+    pub shards: Vec<u32>,
+}
+
+impl FilterRoutes {
+    /// The shards with subscribers.
+    pub fn shards(&self) -> impl Iterator<Item = ShardId> {
+        self.shards.iter().map(|shard| ShardId(*shard as u16))
+    }
+}
+
+/// The filters whose routes a routing lacks, and the readers for the audiences that those add. Not below feature level 31.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Lacking {
+    /// Qualified, and at least one.
+    #[prost(string, repeated, tag = "1")]
+    pub filters: Vec<String>,
+    /// As in [`Terms`].
+    #[prost(message, required, tag = "2")]
+    pub readers: Accounts,
+    /// As in [`Terms`].
+    #[prost(btree_map = "uint32, message", tag = "3")]
+    pub listed_readers: BTreeMap<u32, Accounts>,
 }
 
 /// Ends leases. It is answered unless its call is 0.

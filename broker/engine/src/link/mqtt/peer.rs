@@ -5,7 +5,7 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 use bytes::Bytes;
 
-use super::lease::{Lease, Recall, Renewal};
+use super::lease::{FilterRoutes, Lacking, Lease, Recall, Renewal};
 use super::things::{CommandReceipt, Screened, Subscribed};
 use crate::engine::rights::Accounts;
 use crate::engine::streams::Inheritance;
@@ -25,7 +25,10 @@ pub struct PeerMessage {
     #[prost(uint64, tag = "1")]
     pub call: u64,
     /// `None` if it is of a kind that this version does not know.
-    #[prost(oneof = "PeerBody", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 100, 380, 381")]
+    #[prost(
+        oneof = "PeerBody",
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 100, 380, 381"
+    )]
     pub body: Option<PeerBody>,
 }
 
@@ -69,6 +72,15 @@ pub enum PeerBody {
     /// The answer to the recall with the same call, and to all earlier ones.
     #[prost(message, tag = "13")]
     Recalled(()),
+    /// Asks the keeper of a filter for its routes. As the next two, not below feature level 31.
+    #[prost(message, tag = "14")]
+    AskRoutes(FilterRoutes),
+    /// The answer to [`Self::AskRoutes`].
+    #[prost(message, tag = "15")]
+    Routes(FilterRoutes),
+    /// Answered when no lease lacks a route that the shard has by now.
+    #[prost(message, tag = "16")]
+    AwaitRecalls(()),
     /// A member with QoS 0 may not read a message of its group. Not below feature level 12.
     #[prost(message, tag = "100")]
     HandOn(HandOn),
@@ -191,7 +203,7 @@ pub struct Routing {
     /// When the topic took it, or granted the lease for it, as a stamp of its shard.
     #[prost(uint64, tag = "1")]
     pub at: u64,
-    /// One for each shard that has subscribers.
+    /// One for each shard that has subscribers, in the order of the shards.
     #[prost(message, repeated, tag = "2")]
     pub audiences: Vec<Audience>,
     /// The node does not deliver payloads.
@@ -209,6 +221,31 @@ pub struct Routing {
     /// The security label of a message that has none. Not below feature level 17.
     #[prost(string, optional, tag = "200")]
     pub default_label: Option<String>,
+    /// What the publisher's shard still has to find out.
+    #[prost(message, optional, boxed, tag = "5")]
+    pub lacking: Option<Box<Lacking>>,
+}
+
+impl Routing {
+    /// The next filter whose routes it lacks.
+    #[inline]
+    pub fn lacking(&self) -> Option<&str> {
+        self.lacking.as_ref()?.filters.last().map(String::as_str)
+    }
+
+    /// Takes the shards with a route for [that filter](Self::lacking).
+    pub fn add_lacking(&mut self, shards: impl IntoIterator<Item = ShardId>) {
+        let Some(mut lacking) = self.lacking.take() else { return };
+        for shard in shards {
+            if let Err(at) = self.audiences.binary_search_by_key(&shard, Audience::shard) {
+                let readers = lacking.listed_readers.get(&shard.0.into()).unwrap_or(&lacking.readers);
+                self.audiences
+                    .insert(at, Audience::new(shard, readers.clone(), Vec::new()));
+            }
+        }
+        lacking.filters.pop();
+        self.lacking = Some(lacking).filter(|it| !it.filters.is_empty());
+    }
 }
 
 /// The subscribers of a message in one shard, as in [`Deliver`].
@@ -448,6 +485,17 @@ pub struct Returned {
     /// Without audiences if the topic has refused it.
     #[prost(message, required, tag = "2")]
     pub routing: Routing,
+    /// The shard of its client, while it is on the way to the keeper of a route that it lacks. Not below feature level 31.
+    #[prost(uint32, optional, tag = "3")]
+    pub home: Option<u32>,
+}
+
+impl Returned {
+    /// A will for the shard of its client.
+    pub fn new(will: Publish, routing: Routing) -> Self {
+        let home = None;
+        Self { will, routing, home }
+    }
 }
 
 /// A route is added or changed, or removed if there is no row.
@@ -459,6 +507,23 @@ pub struct Route {
     /// What it is from now on.
     #[prost(message, optional, tag = "2")]
     pub row: Option<RouteRow>,
+    /// Its filter has a shape, so only this shard has it. As the next, not below feature level 31.
+    #[prost(bool, tag = "3")]
+    pub is_kept: bool,
+    /// It is for subscriptions that have had their SUBACK, so it is done only when no lease lacks it.
+    #[prost(bool, tag = "4")]
+    pub is_moved: bool,
+}
+
+impl Route {
+    /// The route of a topic, or one that every shard has.
+    pub fn new(key: String, row: Option<RouteRow>) -> Self {
+        Self {
+            key,
+            row,
+            ..Self::default()
+        }
+    }
 }
 
 /// A durable effect: done exactly once, in order.

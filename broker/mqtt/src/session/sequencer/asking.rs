@@ -1,15 +1,18 @@
-//! Asking: an admitted publish gets its routing from a lease, or from the shard of its topic.
+//! Asking: an admitted publish gets its routing from a lease, or from the shard of its topic. If the topic matches a shape, the
+//! keeper of the filter may have to be asked afterwards.
 
+use super::calls::Calls;
 use super::turns::Turn;
 use super::{births, shadows};
 use crate::session::FrameRef;
 use crate::session::rights::{IGNORED, ignores_denied};
 use crate::{MqttService, Task};
-use heronry_broker_engine::engine::{Io, Transaction};
+use heronry_broker_engine::engine::{Engine, Event, Io, Output, Transaction};
 use heronry_broker_engine::link::ShardId;
 use heronry_broker_engine::link::mqtt::LABEL_DENIED;
+use heronry_broker_engine::link::mqtt::lease::FilterRoutes;
 use heronry_broker_engine::link::mqtt::peer::Reply;
-use heronry_broker_pubsub::PubsubService;
+use heronry_broker_pubsub::{Pubsub, PubsubService};
 
 impl MqttService<'_> {
     /// Gets the routing of an admitted message: from a lease, or by a question to its topic or to a twin.
@@ -25,7 +28,8 @@ impl MqttService<'_> {
             && !(is_birth || follows_value)
             && let Some(routing) = topics.route_by_lease(home, publish, io)
         {
-            if publish.frame == 0 && frames.is_none() && !(turn.is_recorded || turn.is_for_twin) {
+            let is_complete = routing.lacking.is_none();
+            if publish.frame == 0 && frames.is_none() && is_complete && !(turn.is_recorded || turn.is_for_twin) {
                 let mut transaction = Transaction::of_shard();
                 topics.send_routed(&mut transaction, turn.publish, routing, io);
                 return self.engine.defer_all(transaction.effects);
@@ -34,6 +38,7 @@ impl MqttService<'_> {
                 self.engine.defer(Task::Sent(publish.publisher.clone()));
             }
             turn.answer = Some(Ok(Some(routing)));
+            turn.find_routes(self.engine, self.pubsub, &mut self.mqtt.sequencer.calls, io);
             return self.mqtt.sequencer.add_turn(turn);
         }
         let (calls, frame_ref) = (&mut self.mqtt.sequencer.calls, FrameRef::of(publish));
@@ -59,7 +64,7 @@ impl MqttService<'_> {
 
     /// Takes the answer of a topic.
     pub(super) fn topic_answered(&mut self, frame_ref: &FrameRef, call: u64, mut reply: Reply, io: &mut Io<'_>) {
-        let Some((turns, _)) = self.mqtt.sequencer.turns_of(frame_ref) else {
+        let Some((turns, calls)) = self.mqtt.sequencer.turns_of(frame_ref) else {
             return;
         };
         if let Some(turn) = turns.of_call(call) {
@@ -80,6 +85,7 @@ impl MqttService<'_> {
                 _ if reason.is_error() => Err(reason),
                 _ => Ok(reply.routing),
             });
+            turn.find_routes(self.engine, self.pubsub, calls, io);
         }
         let is_due = turns.is_due();
         if self.engine.config().retains_births {
@@ -87,6 +93,62 @@ impl MqttService<'_> {
         }
         if is_due {
             self.advance_frames(&frame_ref.client, io);
+        }
+    }
+
+    /// Takes the answer of a filter's keeper.
+    pub(in crate::session) fn routes_arrive(
+        &mut self,
+        keeper: ShardId,
+        call: u64,
+        routes: &FilterRoutes,
+        io: &mut Io<'_>,
+    ) {
+        self.topics().take_routes(keeper, routes, io);
+        if let Some(frame_ref) = self.mqtt.sequencer.calls.keeper_answered(keeper, call) {
+            self.routes_found(&frame_ref, call, Some(routes), io);
+        }
+    }
+
+    /// Gives the turn that has made a call its routes; `None` after a time-out.
+    pub(super) fn routes_found(
+        &mut self,
+        frame_ref: &FrameRef,
+        call: u64,
+        routes: Option<&FilterRoutes>,
+        io: &mut Io<'_>,
+    ) {
+        let Some((turns, calls)) = self.mqtt.sequencer.turns_of(frame_ref) else {
+            return;
+        };
+        if let Some(turn) = turns.open.iter_mut().find(|turn| turn.routes_call == Some(call)) {
+            turn.routes_call = None;
+            if let Some((routing, routes)) = turn.routing_mut().zip(routes) {
+                routing.add_lacking(routes.shards());
+            }
+            turn.find_routes(self.engine, self.pubsub, calls, io);
+        }
+        if turns.is_due() {
+            self.advance_frames(&frame_ref.client, io);
+        }
+    }
+}
+
+impl Turn {
+    /// Completes its routing, or asks for the next routes that are lacking. In place of a silent keeper's routes it takes all shards.
+    #[inline]
+    fn find_routes(&mut self, engine: &mut Engine, pubsub: &mut Pubsub, calls: &mut Calls, io: &mut Io<'_>) {
+        while let Some(routing) = self.routing_mut().filter(|routing| routing.lacking.is_some())
+            && let Some((keeper, question)) = PubsubService::new(engine, pubsub).complete_routing(routing, io)
+        {
+            if engine.peers().is_led(keeper) && !calls.is_silent(keeper) {
+                let call = calls.ask_keeper(engine, (keeper, question), FrameRef::of(&self.publish), io);
+                (self.routes_call, self.is_dispensable) = (Some(call), false);
+                return;
+            }
+            PubsubService::new(engine, pubsub).ask_for_routes(routing.lacking().unwrap_or_default(), io);
+            routing.add_lacking((0..engine.config().map.shards()).map(ShardId));
+            io.out.push(Output::Count(Event::Lease("missed-for-filter")));
         }
     }
 }

@@ -124,6 +124,26 @@ impl Calls {
         number
     }
 
+    /// Asks the keeper of a filter for its routes, and returns the number of the call.
+    pub(super) fn ask_keeper(
+        &mut self,
+        engine: &mut Engine,
+        (to, question): (ShardId, PeerBody),
+        frame_ref: FrameRef,
+        io: &mut Io<'_>,
+    ) -> u64 {
+        let number = self.add(Call::new(to, Some(question.clone()), frame_ref, 0), false, io);
+        self.send(engine, to, number, question);
+        number
+    }
+
+    /// Ends such a call, which that shard has answered, and returns the frame that has waited for it.
+    pub(super) fn keeper_answered(&mut self, keeper: ShardId, number: u64) -> Option<FrameRef> {
+        self.silent.remove(&keeper);
+        self.behind.remove(&number);
+        self.open.remove(&number).map(|pending| pending.call.frame_ref)
+    }
+
     /// Leaves out the number after the last call's, for [`Self::ask_reserved`].
     pub(super) fn reserve(&mut self) {
         self.last = self.last.map(|last| last + 1);
@@ -174,6 +194,11 @@ impl Calls {
 }
 
 impl Sequencer {
+    /// Whether some shard has let a call time out. A message that lacks its routes then goes to all shards, this one too.
+    pub(in crate::session) fn knows_silent_shard(&self) -> bool {
+        !self.calls.silent.is_empty()
+    }
+
     /// How many calls are sent and not answered.
     pub(in crate::session) fn calls_under_way(&self) -> usize {
         self.calls.open.values().filter(|pending| !pending.is_held).count()
@@ -303,6 +328,10 @@ impl MqttService<'_> {
             Query::Nothing => self.frame_step(&frame_ref, part as usize, reply.reason(), io),
             Query::Other(query) => match *query {
                 PeerBody::Retained(read) => self.retained_page_arrives(frame_ref, to, read, reply, io),
+                PeerBody::AskRoutes(_) => {
+                    self.mqtt.sequencer.calls.silent.insert(to);
+                    self.routes_found(&frame_ref, number, None, io);
+                }
                 PeerBody::Flush(_) if part == NO_PAGE => self.repeats_are_done(to, &frame_ref, reply.reason(), io),
                 PeerBody::Flush(_) => self.sequencer_flushed(&frame_ref, part, io),
                 _ => self.frame_step(&frame_ref, part as usize, reply.reason(), io),

@@ -44,6 +44,8 @@ pub(super) struct Turn {
     pub(super) awaits_answer: bool,
     /// It has QoS 0 and its topic's shard is silent, so it is dropped rather than waited for.
     pub(super) is_dispensable: bool,
+    /// The number of the call for a route that its routing lacks.
+    pub(super) routes_call: Option<u64>,
     pub(super) since: Duration,
     /// The topic's answer. It has no routing if the topic's shard delivers the message.
     pub(super) answer: Option<Result<Option<Routing>, Reason>>,
@@ -71,7 +73,7 @@ impl Turns {
 
     /// Whether the first one can be taken.
     pub(super) fn is_due(&self) -> bool {
-        let is_answered = |turn: &Turn| turn.answer.is_some();
+        let is_answered = |turn: &Turn| turn.answer.is_some() && turn.routes_call.is_none();
         let is_due = |first: &Turn| is_answered(first) || (first.is_dispensable && self.open.iter().any(is_answered));
         !self.is_held && self.open.front().is_some_and(is_due)
     }
@@ -109,6 +111,11 @@ impl Turns {
 }
 
 impl Turn {
+    /// Where its topic has said that it goes.
+    pub(super) fn routing_mut(&mut self) -> Option<&mut Routing> {
+        self.answer.as_mut()?.as_mut().ok()?.as_mut()
+    }
+
     /// A shard that the message is for and whose outbox is full.
     pub(super) fn strained_by(&self, engine: &Engine, elapsed: Duration) -> Option<ShardId> {
         let routing = self

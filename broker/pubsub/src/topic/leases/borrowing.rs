@@ -7,6 +7,7 @@ use std::time::Duration;
 use hashbrown::HashMap;
 use prost::Message as _;
 
+use super::filters::size_of_lease;
 use super::vacancies::Wanted;
 use super::{ENTRY_BYTES, LEASE_TIME, Memory, Room};
 use crate::PubsubService;
@@ -27,20 +28,22 @@ const RECENT_MAX: usize = 32;
 /// The leases that this leader holds.
 #[derive(Debug, Default)]
 pub(in crate::topic) struct Borrowing {
-    lenders: BTreeMap<ShardId, Lender>,
-    memory: Memory,
+    pub(super) lenders: BTreeMap<ShardId, Lender>,
+    pub(super) memory: Memory,
     recent: VecDeque<(Terms, Arc<Access>)>,
     pub(super) filters: Wanted,
 }
 
 /// The leases of one leader of a shard.
 #[derive(Debug, Default)]
-struct Lender {
+pub(super) struct Lender {
     term: Term,
     topics: HashMap<Box<str>, Borrowed>,
-    until: Duration,
+    /// The shards with a route for each filter.
+    pub(super) routes: HashMap<Box<str>, Box<[ShardId]>>,
+    pub(super) until: Duration,
     /// A message has been routed since the last renewal was asked for.
-    is_used: bool,
+    pub(super) is_used: bool,
     is_watched: bool,
 }
 
@@ -56,7 +59,7 @@ struct Borrowed {
 
 impl Borrowing {
     /// The leases of a shard's present leader.
-    fn lender(&mut self, shard: ShardId, engine: &Engine) -> &mut Lender {
+    pub(super) fn lender(&mut self, shard: ShardId, engine: &Engine) -> &mut Lender {
         let term = engine.peers().term(shard);
         if self.lenders.get(&shard).is_some_and(|lender| lender.term != term) {
             self.give_up(shard);
@@ -72,14 +75,27 @@ impl Borrowing {
         self.lenders.get(&shard).is_some_and(|lender| at < lender.until)
     }
 
+    /// The shards with a route for a filter as of its last lease, which may have run out.
+    pub(in crate::topic) fn last_routes(&self, keeper: ShardId, filter: &str) -> &[ShardId] {
+        let routes = self.lenders.get(&keeper).and_then(|lender| lender.routes.get(filter));
+        routes.map_or(&[], |shards| shards)
+    }
+
+    /// Whether there is room for another lease. Leases that have long filled the memory are given up.
+    pub(super) fn has_room(&mut self, engine: &Engine, elapsed: Duration) -> bool {
+        let room = self.memory.room(engine, elapsed);
+        if room == Room::Stale {
+            *self = Self::default();
+        }
+        room != Room::Full
+    }
+
     fn give_up(&mut self, shard: ShardId) {
         self.filters.end(shard, None);
-        let topics = self.lenders.remove(&shard).map(|lender| lender.topics);
-        self.memory.bytes -= topics
-            .iter()
-            .flat_map(HashMap::values)
-            .map(|it| it.bytes)
-            .sum::<usize>();
+        if let Some(Lender { topics, routes, .. }) = self.lenders.remove(&shard) {
+            let of_routes = routes.iter().map(|(filter, shards)| size_of_lease(filter, shards));
+            self.memory.bytes -= topics.values().map(|it| it.bytes).chain(of_routes).sum::<usize>();
+        }
     }
 
     /// The rights of these terms, and the bytes that they add.
@@ -118,17 +134,12 @@ impl PubsubService<'_> {
         {
             return None;
         }
-        let Borrowing { lenders, memory, .. } = &mut topics.borrowing;
-        let held = lenders.get_mut(&home).and_then(|lender| {
+        let held = topics.borrowing.lenders.get_mut(&home).and_then(|lender| {
             let state = (lender.until, lender.is_watched, &mut lender.is_used);
             Some((lender.topics.get(topic)?, state))
         });
         let Some((lease, (until, is_watched, is_used))) = held else {
-            let room = memory.room(self.engine, io.elapsed);
-            if room == Room::Stale {
-                topics.borrowing = Borrowing::default();
-            }
-            publish.wants_lease = room != Room::Full;
+            publish.wants_lease = topics.borrowing.has_room(self.engine, io.elapsed);
             return None;
         };
         if until <= io.elapsed
@@ -199,8 +210,10 @@ impl PubsubService<'_> {
         let borrowing = &mut self.pubsub.topics.borrowing;
         match &recall.topic {
             Some(topic) => {
-                let ended = borrowing.lender(by, self.engine).topics.remove(&**topic);
-                borrowing.memory.bytes -= ended.map_or(0, |it| it.bytes);
+                let lender = borrowing.lender(by, self.engine);
+                let of_routes = lender.routes.remove(&**topic).map(|it| size_of_lease(topic, &it));
+                let ended = lender.topics.remove(&**topic).map(|it| it.bytes).or(of_routes);
+                borrowing.memory.bytes -= ended.unwrap_or(0);
                 borrowing.filters.end(by, Some(topic));
             }
             None => borrowing.give_up(by),
@@ -231,9 +244,17 @@ impl crate::topic::Topics {
         let (here, config) = (engine.id(), engine.config());
         let lender = self.borrowing.lenders.get(&config.shard_of(topic));
         let leased = lender.and_then(|lender| lender.topics.get(topic));
-        let reaches =
-            |access: &Access| access.shards.contains(&here) || self.routes.shards(topic, &config.map).contains(&here);
-        leased.is_some_and(|lease| reaches(&lease.access))
-            || self.cache.current(topic, engine).is_some_and(|access| reaches(&access))
+        let routes = &self.routes;
+        let by_filter = |filter: &String| match config.shard_of(filter) {
+            keeper if keeper == here => routes.kept.may_lead_to(filter, here),
+            keeper => !engine.peers().is_led(keeper) || self.borrowing.last_routes(keeper, filter).contains(&here),
+        };
+        let is_cached = || self.cache.current(topic, engine).is_some();
+        (leased.is_some() || is_cached())
+            && (leased.is_some_and(|lease| lease.access.shards.contains(&here))
+                || (is_cached() && routes.kept.may_lead_to(topic, here))
+                || routes.copied_shards(topic, &config.map).contains(&here)
+                || routes.shards_of_members(topic).any(|shard| shard == here)
+                || routes.shapes.filters(topic).iter().any(by_filter))
     }
 }

@@ -1,4 +1,6 @@
 //! Lending: a topic's shard grants leases, and recalls them before it commits a change of the topic.
+//!
+//! A new route is the exception. It is committed at once, and only the answer that lets its SUBACK leave waits for the holders.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,11 +12,13 @@ use super::vacancies::Searches;
 use super::{ENTRY_BYTES, LEASE_TIME, Memory, Room};
 use crate::PubsubService;
 use crate::topic::access::Access;
-use heronry_broker_engine::engine::{Event, Io, Output};
+use crate::topic::routes::filter_in;
+use heronry_broker_engine::engine::{Effect, Event, Io, Migration, Output};
 use heronry_broker_engine::levels;
 use heronry_broker_engine::link::mqtt::lease::{Lease, Recall, Renewal};
-use heronry_broker_engine::link::mqtt::peer::PeerBody;
+use heronry_broker_engine::link::mqtt::peer::{PeerBody, Route};
 use heronry_broker_engine::link::{ShardId, Term};
+use heronry_broker_engine::topic_index::is_wild;
 
 /// How long a shard that does not answer is waited for. The excess allows for clocks of different speeds.
 const WAIT: Duration = LEASE_TIME.saturating_add(Duration::from_millis(250));
@@ -32,7 +36,17 @@ pub(in crate::topic) struct Lending {
     holders: BTreeMap<ShardId, Duration>,
     /// When those of the former leader do; `None` before the term has begun.
     inherited_until: Option<Duration>,
+    /// They have been recalled for SUBACKs.
+    has_recalled_inherited: bool,
     pub(super) filters: Searches,
+}
+
+/// What waits for the answer to a recall.
+#[derive(Clone, Copy)]
+enum Waiting {
+    Batches,
+    Subacks,
+    Nothing,
 }
 
 impl Lending {
@@ -62,26 +76,37 @@ impl PubsubService<'_> {
         access: &Access,
         io: &mut Io<'_>,
     ) -> Option<Box<Lease>> {
-        let topics = &mut self.pubsub.topics;
-        let terms = access.terms(topics.routes.own_shards(topic, &self.engine.config().map)?)?;
-        if terms.encoded_len() > TERMS_BYTES_MAX || self.engine.feature_level() < levels::TOPIC_LEASES {
+        if self.pubsub.topics.routes.has_group(topic) || self.engine.feature_level() < levels::TOPIC_LEASES {
             return None;
         }
-        let lending = &mut topics.lending;
-        if !lending.topics.get(topic).is_some_and(|holders| holders.contains(&to)) {
+        let mut shards = Vec::new();
+        self.add_kept_routes(&mut shards, topic, io);
+        let terms = access.terms(shards.into_iter().map(|shard| shard.0.into()).collect())?;
+        let is_watched = self.pubsub.topics.watches.is_active();
+        (terms.encoded_len() <= TERMS_BYTES_MAX && self.admit_holder(to, topic, io))
+            .then(|| Box::new(Lease { terms, is_watched }))
+    }
+
+    /// Notes a shard as a holder of a topic or a filter, and renews its leases. Returns whether there is room for that.
+    pub(super) fn admit_holder(&mut self, holder: ShardId, name: &str, io: &mut Io<'_>) -> bool {
+        let lending = &mut self.pubsub.topics.lending;
+        if !lending
+            .topics
+            .get(name)
+            .is_some_and(|holders| holders.contains(&holder))
+        {
             match lending.memory.room(self.engine, io.elapsed) {
                 Room::Left => {}
-                Room::Full => return None,
+                Room::Full => return false,
                 Room::Stale => {
                     self.recall_leases(io);
-                    return None;
+                    return false;
                 }
             }
-            lending.add_holder(topic, to, io);
+            lending.add_holder(name, holder, io);
         }
-        lending.holders.insert(to, io.elapsed + WAIT);
-        let is_watched = topics.watches.is_active();
-        Some(Box::new(Lease { terms, is_watched }))
+        lending.holders.insert(holder, io.elapsed + WAIT);
+        true
     }
 
     /// Takes a [`PeerBody::Renew`].
@@ -116,7 +141,54 @@ impl PubsubService<'_> {
         }
     }
 
-    /// The same for a change that the holders of a former leader's leases may overlook.
+    /// Ends the leases that a route which is about to be set contradicts. The holders have the copied routes themselves.
+    pub(in crate::topic) fn recall_for_route(&mut self, route: &Route, io: &mut Io<'_>) {
+        let name = filter_in(&route.key);
+        let is_here = || !is_wild(name) && self.engine.config().shard_of(name) == self.engine.id();
+        if !(route.is_kept || (is_here() && !self.pubsub.topics.routes.has_group(name))) {
+            return;
+        }
+        let waiting = match route.row {
+            // One route too many is harmless.
+            None => Waiting::Nothing,
+            // The next leader of an earlier version would answer from the rows at once.
+            Some(_) if route.is_moved || !self.engine.has_begun(Migration::Routes) => {
+                return self.recall_lease(name, io);
+            }
+            Some(_) => {
+                self.recall_inherited(io);
+                Waiting::Subacks
+            }
+        };
+        // The holders stay noted, since a change of the topic has to wait for them too.
+        for holder in self.pubsub.topics.lending.topics.get(name).cloned().unwrap_or_default() {
+            let until = self.pubsub.topics.lending.holders.get(&holder).copied();
+            self.send_recall(holder, (waiting, until.unwrap_or_default()), Some(name), io);
+        }
+    }
+
+    /// Sends an answer that lets a SUBACK leave, once no lease lacks a route that this shard has.
+    pub fn answer_after_recalls(&mut self, answer: Effect, io: &mut Io<'_>) {
+        if !self.engine.has_begun(Migration::Routes) {
+            return self.engine.defer(answer);
+        }
+        self.recall_inherited(io);
+        self.engine.defer_after_holds(answer);
+    }
+
+    /// Has SUBACKs wait for the holders of a former leader's leases.
+    fn recall_inherited(&mut self, io: &mut Io<'_>) {
+        if self.has_inherited_leases(io)
+            && !std::mem::replace(&mut self.pubsub.topics.lending.has_recalled_inherited, true)
+        {
+            let until = self.inherit_leases(io);
+            for shard in (0..self.engine.config().map.shards()).map(ShardId) {
+                self.send_recall(shard, (Waiting::Subacks, until), None, io);
+            }
+        }
+    }
+
+    /// As [`Self::recall_lease`], for a change that the holders of a former leader's leases may overlook.
     pub(in crate::topic) fn recall_own_lease(&mut self, topic: &str, io: &mut Io<'_>) {
         let lending = &mut self.pubsub.topics.lending;
         let Some(holders) = lending.topics.remove(topic) else {
@@ -125,7 +197,7 @@ impl PubsubService<'_> {
         lending.memory.bytes -= size_of_entry(topic, &holders);
         for holder in holders {
             let until = self.pubsub.topics.lending.holders.get(&holder).copied();
-            self.send_recall(holder, until.unwrap_or_default(), Some(topic), io);
+            self.send_recall(holder, (Waiting::Batches, until.unwrap_or_default()), Some(topic), io);
         }
     }
 
@@ -141,7 +213,7 @@ impl PubsubService<'_> {
             holders.entry(ShardId(shard)).or_insert(inherited_until);
         }
         for (holder, until) in holders {
-            self.send_recall(holder, until, None, io);
+            self.send_recall(holder, (Waiting::Batches, until), None, io);
         }
     }
 
@@ -159,10 +231,17 @@ impl PubsubService<'_> {
         !is_first && io.elapsed < self.inherit_leases(io) && self.engine.feature_level() >= levels::TOPIC_LEASES
     }
 
-    fn send_recall(&mut self, to: ShardId, until: Duration, topic: Option<&str>, io: &mut Io<'_>) {
-        let number = match io.elapsed < until {
-            true => self.engine.hold_batches(to, until),
-            false => 0,
+    fn send_recall(
+        &mut self,
+        to: ShardId,
+        (waiting, until): (Waiting, Duration),
+        topic: Option<&str>,
+        io: &mut Io<'_>,
+    ) {
+        let number = match waiting {
+            Waiting::Batches if io.elapsed < until => self.engine.hold_batches(to, until),
+            Waiting::Subacks if io.elapsed < until => self.engine.hold_answers(to, until),
+            _ => 0,
         };
         let topic = topic.map(str::to_owned);
         self.engine.defer(PeerBody::Recall(Recall { topic }).to(to, number));

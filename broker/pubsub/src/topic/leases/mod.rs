@@ -2,9 +2,10 @@
 //!
 //! `lending` is the side of the topic's shard, and `borrowing` that of the publisher's. Both rely on the order of the messages
 //! between two shards: a recall arrives before every later grant or renewal, or else one of them begins another term.
-//! `vacancies` are leases of filters, for the shards of subscribers.
+//! `filters` lends the routes of filters with a shape. `vacancies` lends the absence of retained values to the shards of subscribers.
 
 pub(super) mod borrowing;
+pub(super) mod filters;
 pub(super) mod lending;
 mod vacancies;
 
