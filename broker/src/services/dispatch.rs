@@ -148,6 +148,10 @@ macro_rules! services {
                 Ok(())
             }
 
+            fn session_taken_up(&mut self, index: SessionIndex, io: &mut Io<'_>) {
+                $(self.services.$module(self.engine).session_taken_up(index, io);)*
+            }
+
             fn account_wakes(&mut self, account: &BareJid, io: &mut Io<'_>) {
                 $(self.services.$module(self.engine).account_wakes(account, io);)*
             }

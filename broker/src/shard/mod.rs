@@ -89,7 +89,7 @@ impl Shard {
         self.engine.term()
     }
 
-    /// Whether the shard evaluates stanzas: it leads, all its edges have attached, and it is not sealed for a split.
+    /// Whether the shard evaluates stanzas: it leads, and it is not sealed for a split.
     pub fn is_leading(&self) -> bool {
         self.engine.is_leading()
     }
@@ -201,9 +201,8 @@ impl Shard {
     }
 
     /// Goes on waiting for edges that have not attached and are known to live, as when their link is about to be
-    /// relayed: `attach_timeout` counts from the last sign of life. The wait ends when no edge has attached
-    /// anything for `forward_timeout`. The next tick leads without the other edges, if they have only MQTT clients.
-    /// To be called before each [`tick`](Self::tick).
+    /// relayed: `attach_timeout` counts from the last sign of life. The wait for an edge ends when it has
+    /// attached nothing for `forward_timeout`. To be called before each [`tick`](Self::tick).
     pub fn await_living_edges(&mut self, lives: impl Fn(EdgeId) -> bool, elapsed: Duration) {
         self.engine.await_living_edges(lives, elapsed);
     }

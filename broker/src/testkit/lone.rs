@@ -397,6 +397,9 @@ impl Lone {
             stranger.connection = Connection::new(stranger.connection.conn(), Arc::clone(&self.edge_config), None);
         }
         self.fail_over(committed);
+        // The background pass begins with the first tick.
+        self.with_shard(Shard::tick);
+        self.run();
     }
 
     fn edge(&self) -> EdgeId {

@@ -100,6 +100,12 @@ impl Service for StreamsService<'_> {
         self.xmpp().begin_term(io);
     }
 
+    fn session_taken_up(&mut self, index: SessionIndex, io: &mut Io<'_>) {
+        if let Some(session) = self.engine.session(index).map(|session| session.id) {
+            self.xmpp().continue_inherited(session, io);
+        }
+    }
+
     fn tick(&mut self, io: &mut Io<'_>) {
         self.end_waits(io);
         self.tick_members(io);

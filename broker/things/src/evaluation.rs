@@ -105,6 +105,8 @@ pub(super) struct Evaluation<'a> {
     /// That of the session whose request is evaluated.
     pub(super) identity: SessionIdentity,
     pub(super) caused: Caused,
+    /// Whether it has looked for the sessions of the home.
+    pub(super) has_sought_sessions: std::cell::Cell<bool>,
     /// Rows are written by [`Self::put`] and [`Self::delete`] only, which keep the index and the counts.
     pub(super) rows: EvaluationRows<'a>,
 }
@@ -127,6 +129,7 @@ impl<'a> Evaluation<'a> {
             proofs: Proofs::default(),
             identity: SessionIdentity::default(),
             caused: Caused::default(),
+            has_sought_sessions: false.into(),
             rows: EvaluationRows::new(rows),
         }
     }
@@ -245,11 +248,13 @@ impl<'a> Evaluation<'a> {
         Duration::from_secs(seconds).min(self.limits.lifetime_max)
     }
 
-    /// The sessions of the home's account, the most recently bound last.
+    /// The sessions of the home's account, the most recently bound last. While the account is waking, its devices count as
+    /// absent, and catch up as after a resumption.
     pub(super) fn sessions(&self) -> impl Iterator<Item = &'a Session> + use<'a> {
         let sessions = self.engine.sessions();
+        self.has_sought_sessions.set(true);
         sessions
-            .of_account(self.home.as_str())
+            .of_account_if_awake(self.home.as_str())
             .iter()
             .filter_map(move |place| sessions.get(*place))
     }

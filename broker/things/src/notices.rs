@@ -110,6 +110,10 @@ fn send(cx: &mut Evaluation<'_>, key: &Bytes, mut notice: NoticeRow) -> Result<(
         }
         notice.sessions.push(id);
     }
+    if notice.sessions.is_empty() {
+        // The account may still be waking.
+        notice.sessions = given;
+    }
     cx.put(key, &notice)
 }
 

@@ -353,7 +353,7 @@ pub struct Limits {
     #[serde(with = "units::U32")]
     pub commit_queue_min: u64,
     /// How long a new leader waits for an edge that its sessions are at and that no core hears; then the edge counts as
-    /// dead. An edge that is heard is waited for until no edge has gone on attaching for `forward_timeout`.
+    /// dead. An edge that is heard is waited for until it has attached nothing for `forward_timeout`.
     #[serde(with = "units::Time")]
     pub attach_timeout: Duration,
     /// How long a session whose connection has not heard of it yet waits for that connection to ask again. A new leader also

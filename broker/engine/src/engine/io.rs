@@ -181,6 +181,8 @@ pub enum Event {
     Push(&'static str),
     /// The shard started over after a failed commit, or after messages may have been lost.
     StartedOver,
+    /// All XMPP sessions are in memory, so long after the term began.
+    TakenOver(Duration),
     /// The shard has told others that it is slow and makes progress.
     Slow,
     /// An entity has to wait for an actor, because all are busy.

@@ -75,7 +75,6 @@ use lifecycle::gone::Gone;
 use overload::Overload;
 use shards::gathering::Gatherings;
 use shards::peers::Peers;
-use terms::attach::CatchingUp;
 use terms::carried_over::CarriedOver;
 
 use operations::scans::Scans;
@@ -129,9 +128,10 @@ pub use shared::roles::OtherSessions;
 #[derive(Debug)]
 enum Role {
     Following,
-    /// It has the term, and reads its sessions.
+    /// It has the term, and reads what belongs to the shard as a whole.
     Loading,
-    CatchingUp(Box<CatchingUp>),
+    /// It waits for sessions without which it cannot lead.
+    CatchingUp,
     Leading,
     /// It has the term, and evaluates nothing before its split is cut or given up, or its [round](operations::standby) has ended.
     Sealed,
@@ -178,8 +178,8 @@ pub struct Engine {
     /// Connections and sessions that are queued to end.
     endings: Endings,
     sweeps: VecDeque<lifecycle::sweeps::Sweep>,
-    /// The effects that start the backlogs of sessions again after a failure, until their slice.
-    backlogs: VecDeque<(SessionId, Effect)>,
+    /// The sessions whose queues are read again after a replay, until their slice.
+    backlogs: VecDeque<SessionId>,
     /// Whether the driver has been asked for a slice of recovery.
     is_recovering: bool,
     /// The counters of ended sessions.
@@ -206,8 +206,12 @@ pub struct Engine {
     /// Sessions whose accepted prefix grew since the last [`Router::flush`].
     accepted: Vec<SessionIndex>,
     resumptions: lifecycle::resumptions::Resumptions,
-    /// The edges without which it leads, and that may still attach their MQTT clients.
-    unheard: terms::attach::Awaited,
+    /// Set from the beginning of a term until all accounts are awake.
+    takeover: Option<Box<terms::waking::Takeover>>,
+    /// The test kit holds the background pass of the takeover back.
+    is_pass_held: bool,
+    /// How far each edge has attached in this term.
+    edges: terms::attach::Edges,
     /// The edges that are in a round of their own.
     returning: std::collections::BTreeMap<crate::link::EdgeId, terms::returning::Round>,
     /// The notification interests of devices (XEP-0115).
@@ -221,8 +225,8 @@ pub struct Engine {
     holds: commits::holds::Holds,
     /// Removed accounts that the services have yet to forget.
     departing: BTreeSet<BareJid>,
-    /// Sessions whose queues are not read until a replay is over.
-    paused: BTreeSet<SessionId>,
+    /// Sessions whose queues are not read until a replay is over; `None` without a replay.
+    paused: Option<BTreeSet<SessionId>>,
     /// Requests that look at many rows.
     scans: Scans,
     /// The catalogs, and the ends of this shard's parts.
@@ -296,7 +300,9 @@ impl Engine {
             progress: shards::progress::Progress::default(),
             accepted: Vec::new(),
             resumptions: lifecycle::resumptions::Resumptions::default(),
-            unheard: terms::attach::Awaited::default(),
+            takeover: None,
+            is_pass_held: false,
+            edges: terms::attach::Edges::default(),
             returning: Default::default(),
             capabilities: Capabilities::default(),
             components: Components::default(),
@@ -304,7 +310,7 @@ impl Engine {
             gatherings: Gatherings::default(),
             holds: commits::holds::Holds::default(),
             departing: BTreeSet::new(),
-            paused: BTreeSet::new(),
+            paused: None,
             scans: Scans::default(),
             streams: streams::State::default(),
             connections: lifecycle::connections::Connections::default(),

@@ -19,11 +19,12 @@ use super::operations::scans::Scans;
 use super::shards::gathering::Gatherings;
 use super::shards::revocations::Revocations;
 use super::terms::lost::Resumption;
+use super::terms::waiting::Work;
 use super::{BatchNo, Effect, Engine, Event, Hooks, Io, Output, Role, Service, Sessions, split, streams};
 use crate::actors::{Activation, Answer, Entity, Reply};
 use crate::component::Components;
 use crate::engine::{ServiceCollector, ServiceTask};
-use crate::link::{EdgeId, Finding, ShardId, Term, ToEdge, ToPeer, ToReplica, ToShard};
+use crate::link::{EdgeId, Finding, Forward, ShardId, Term, ToEdge, ToPeer, ToReplica, ToShard};
 use crate::rows::Deadlines;
 use heronry_rows::RowsError;
 use heronry_xmpp::xep::sm::Enable;
@@ -92,15 +93,16 @@ impl<H: Hooks> Router<'_, H> {
             return io.out.push(Output::Count(Event::Fenced));
         }
         match (&mut self.engine.role, message) {
-            (Role::CatchingUp(_), ToShard::Attach { sessions, asking, last }) => {
-                self.attach(edge, sessions, asking, last, io);
-            }
+            (Role::CatchingUp, message) if message.is_of_attaching() => self.edge_message(edge, message, io),
             (Role::Leading, message) if self.engine.returning.contains_key(&edge) => {
                 self.returned_says(edge, message, io);
             }
             (Role::Leading, message) => {
                 self.engine.split.taken += 1;
-                self.edge_message(edge, message, io);
+                match self.engine.takeover {
+                    None => self.edge_message(edge, message, io),
+                    Some(_) => self.admit_from_edge(edge, message, io),
+                }
             }
             // An edge sends nothing else before the shard has announced that it leads.
             _ => {}
@@ -236,11 +238,9 @@ impl<H: Hooks> Router<'_, H> {
             }
             ToShard::Mqtt { conn, request } => self.mqtt_request(edge, conn, request, io),
             ToShard::Federation { conn, report } => self.engine.stream_reported(edge, conn, *report, io),
-            ToShard::Attach { sessions, asking, last } => {
-                self.attach_unheard(edge, &asking, last, io);
-                self.attach_late(edge, sessions, io);
-            }
-            ToShard::Answered(_) | ToShard::Gone(_) => {}
+            ToShard::Attach { sessions, asking, last } => self.attach(edge, (sessions, asking), last, io),
+            ToShard::Answered(call) => self.edge_answered(edge, call, io),
+            ToShard::Gone(conns) => self.engine.connections_gone(edge, &conns, io),
         }
     }
 
@@ -273,13 +273,13 @@ impl<H: Hooks> Router<'_, H> {
     /// Takes a message of a shard, which may be this one.
     pub(super) fn peer_message(&mut self, peer: ShardId, message: ToPeer, io: &mut Io<'_>) {
         match message {
-            ToPeer::Forward(forward) => self.forwarded(peer, forward, io),
+            ToPeer::Forward(forward) => self.forward_arrives(peer, forward, io),
             ToPeer::Answer {
                 session,
                 frame,
                 replies,
             } => self.peer_answers(peer, session, frame, replies, io),
-            ToPeer::PresenceBroadcast(broadcast) => self.broadcast_arrives(peer, broadcast, io),
+            ToPeer::PresenceBroadcast(broadcast) => self.broadcast_arrives(peer, broadcast, None, io),
 
             ToPeer::LastItem(item) => self.engine.last_item_arrives(item, io),
             ToPeer::Acknowledged { number } => {
@@ -287,15 +287,30 @@ impl<H: Hooks> Router<'_, H> {
                     self.engine.broadcast_done(pending, io);
                 }
             }
+            ToPeer::Durable { number, done, effect } if self.engine.takeover.is_some() => {
+                self.admit_from_shard(peer, Work::Durable(peer, number, done, effect), io);
+            }
             ToPeer::Durable { number, done, effect } => self.durable_arrives(peer, number, done, effect, io),
             ToPeer::Done { number, behind } => self.durables_done(peer, number, behind, io),
             ToPeer::TakingOver => self.engine.patience.heard_at = Some(io.elapsed),
             ToPeer::Progressing { is_slow } => self.engine.progress.hears(peer, is_slow, io.elapsed),
             ToPeer::Mqtt(_) => self.clients().peer_message(peer, message, io),
             ToPeer::Streams(message) => self.streams().peer_message(peer, *message, io),
+            ToPeer::LastItemsRequest(request) if self.engine.takeover.is_some() => {
+                self.admit_from_shard(peer, Work::LastItems(peer, request), io);
+            }
             ToPeer::LastItemsRequest(_) | ToPeer::RelationQuery(_) | ToPeer::RelationReply { .. } => {
                 self.nodes().peer_message(peer, message, io);
             }
+        }
+    }
+
+    /// Takes a stanza from a shard, which may be this one.
+    #[inline]
+    pub(super) fn forward_arrives(&mut self, from: ShardId, forward: Forward, io: &mut Io<'_>) {
+        match self.engine.takeover {
+            None => self.forwarded(from, forward, io),
+            Some(_) => self.admit_from_shard(from, Work::Forward(from, Box::new(forward)), io),
         }
     }
 
@@ -323,7 +338,7 @@ impl<H: Hooks> Router<'_, H> {
                 last,
                 knowledge,
             } if term == self.engine.term => {
-                self.attached_by_replica((replica, knowledge), sessions, last, io);
+                self.attached_by_replica((replica, knowledge), sessions, last);
             }
             ToReplica::Copies { tenure, message } => self.engine.copy_message(replica, term, tenure, message, io),
             ToReplica::UnderWay { .. } | ToReplica::Safe | ToReplica::Missing { .. } | ToReplica::Attach { .. } => {
@@ -367,23 +382,21 @@ impl<H: Hooks> Router<'_, H> {
 
     /// See `Shard::edge_died`.
     pub fn edge_died(&mut self, edge: EdgeId, io: &mut Io<'_>) {
-        self.engine.unheard.remove(edge);
         self.engine.returning.remove(&edge);
-        match &mut self.engine.role {
-            Role::Following | Role::Loading | Role::Sealed => {}
-            Role::CatchingUp(catching_up) => {
-                catching_up.edge_died(edge);
-                self.try_to_lead(io);
-            }
-            Role::Leading => {
-                self.engine.holder_may_have_died(edge, io);
-                self.engine.federation.edge_died(edge);
-                self.engine.resumptions.edge_died(edge);
-                self.clients().edge_died(edge);
-                self.engine.begin_sweep(Lost::At(edge), Default::default());
-                self.sweep_slice(io);
-            }
+        if matches!(self.engine.role, Role::CatchingUp | Role::Leading) {
+            self.engine.give_up_edge(edge, io.elapsed);
+            self.settle_edges(io);
         }
+    }
+
+    /// Ends the connections of a dead edge.
+    pub(super) fn bury_edge(&mut self, edge: EdgeId, io: &mut Io<'_>) {
+        self.engine.holder_may_have_died(edge, io);
+        self.engine.federation.edge_died(edge);
+        self.engine.resumptions.edge_died(edge);
+        self.clients().edge_died(edge);
+        self.engine.begin_sweep(Lost::At(edge), Default::default());
+        self.sweep_slice(io);
     }
 
     /// See `Shard::tick`.
@@ -397,19 +410,17 @@ impl<H: Hooks> Router<'_, H> {
         }
         match &mut self.engine.role {
             Role::Following | Role::Loading | Role::Sealed => {}
-            Role::CatchingUp(catching_up) => {
-                catching_up.give_up_if_late(io.elapsed);
-                self.try_to_lead(io);
-            }
+            Role::CatchingUp => self.tick_edges(io),
             Role::Leading if self.engine.split.is_draining() => self.tick_drain(io),
             Role::Leading if self.engine.standby.is_dormant => {
+                self.tick_edges(io);
                 self.engine.announce_to_edges(io);
                 self.engine.copy_slice(io);
                 self.engine.overload.tick(io.elapsed);
             }
             Role::Leading => {
                 self.engine.announce_to_edges(io);
-                self.tick_unheard(io);
+                self.tick_edges(io);
                 self.engine.copy_slice(io);
                 self.engine.begin_migrations(io);
                 self.expire_forwards(io);
@@ -424,14 +435,15 @@ impl<H: Hooks> Router<'_, H> {
                     self.engine.forget_executed(io);
                 }
 
-                self.engine.pushes().tick_push(io);
+                if self.engine.are_all_awake() {
+                    self.engine.pushes().tick_push(io);
+                    self.engine.review_connections(self.hooks.client_index(), io);
+                    self.engine.tick_components(io);
+                }
                 self.engine.sessions.forget_given(io.elapsed, has_long_waits);
                 self.engine.actors().tick(io);
 
                 self.tick_capabilities(io);
-                self.engine.review_connections(self.hooks.client_index(), io);
-
-                self.engine.tick_components(io);
                 self.engine.tick_owners(io);
                 self.engine.read_more_exclusions(io);
                 self.perform_ready(io);
@@ -455,6 +467,9 @@ impl<H: Hooks> Router<'_, H> {
 
     /// See `Shard::flush`.
     pub fn flush(&mut self, io: &mut Io<'_>) {
+        if self.engine.takeover.is_some() {
+            self.continue_takeover(io);
+        }
         if self.engine.split.is_draining() {
             self.drain_effects(io);
         }
@@ -488,16 +503,12 @@ impl<H: Hooks> Router<'_, H> {
     /// Becomes a follower, and forgets everything but the deliveries in flight.
     pub(super) fn forget(&mut self) {
         if !matches!(self.engine.role, Role::Following) {
-            // A shard that has begun its term sealed has no sessions, and keeps those of the round before.
-            let was_sealed = matches!(self.engine.role, Role::Sealed) && self.engine.sessions.len() > 0;
-            let led = self.engine.is_leading() || was_sealed;
             let sessions = std::mem::take(&mut self.engine.sessions);
             let uncommitted = self.engine.pipeline.held().filter_map(|effect| match effect {
                 Effect::InRows(session, under_way) => Some((*session, &under_way[..])),
                 _ => None,
             });
-            let led = led.then_some(self.engine.term);
-            self.engine.carried_over.keep(sessions, led, uncommitted);
+            self.engine.carried_over.keep(sessions, self.engine.term, uncommitted);
         }
         self.engine.role = Role::Following;
         self.engine.loading = None;
@@ -518,7 +529,8 @@ impl<H: Hooks> Router<'_, H> {
         self.engine.backlogs.clear();
         self.engine.is_recovering = false;
         self.engine.gone = Gone::default();
-        self.engine.unheard = super::terms::attach::Awaited::default();
+        self.engine.takeover = None;
+        self.engine.edges = super::terms::attach::Edges::default();
         self.engine.revocations = Revocations::default();
         self.engine.components = Components::default();
         self.engine.push_deadlines = Deadlines::default();
@@ -526,7 +538,7 @@ impl<H: Hooks> Router<'_, H> {
         self.engine.accepted.clear();
         self.engine.resumptions = Resumptions::default();
         self.engine.departing.clear();
-        self.engine.paused.clear();
+        self.engine.paused = None;
         self.engine.commands = Commands::default();
         self.engine.gatherings = Gatherings::default();
         self.engine.scans = Scans::default();

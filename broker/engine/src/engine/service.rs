@@ -139,6 +139,9 @@ pub trait Service {
         Ok(())
     }
 
+    /// A session of a former term is in memory, and has been sent nothing in this one.
+    fn session_taken_up(&mut self, _: SessionIndex, _: &mut Io<'_>) {}
+
     /// A session has sent initial presence or has been resumed, so its account can be reached.
     fn account_wakes(&mut self, _: &BareJid, _: &mut Io<'_>) {}
 

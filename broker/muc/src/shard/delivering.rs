@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::RoomTask;
 use super::listeners::key_of;
 use crate::RoomService;
 use crate::presence::occupant_id;
@@ -50,6 +51,9 @@ impl RoomService<'_> {
             .iter()
             .filter_map(|client| Some((Jid::parse(&client.jid).ok()?, client.session())))
             .collect();
+        if !self.are_awake(&clients, io) {
+            return Some(from);
+        }
         match step.action.as_ref()? {
             Action::Listen(seat) => own.iter().for_each(|client| self.listen(room, client, seat, io)),
             Action::Unlisten(()) => clients.iter().for_each(|(jid, _)| self.unlisten(room, jid, io)),
@@ -80,6 +84,9 @@ impl RoomService<'_> {
         if self.rooms.listeners.count(room) <= limit {
             let listeners = self.rooms.listeners.starting_at(room, &from);
             let audience = Vec::from_iter(listeners.filter_map(|(jid, it)| destination(jid, it.session, &it.seat)));
+            if !self.are_awake(&audience, io) {
+                return Some(from);
+            }
             if !audience.is_empty() {
                 self.fan_out(stamp, &unaddressed(broadcast.stanza.clone())?, audience, io);
             }
@@ -104,8 +111,23 @@ impl RoomService<'_> {
             Member::Listener(listener) => destination(&listener.jid, listener.session, &listener.seat),
             Member::Subscriber(..) | Member::Client(..) => None,
         });
-        self.fan_out(stamp, &rendering?.stanza, audience.collect(), io);
+        let audience = Vec::from_iter(audience);
+        if !self.are_awake(&audience, io) {
+            return Some(from);
+        }
+        self.fan_out(stamp, &rendering?.stanza, audience, io);
         slice.next.clone()
+    }
+
+    /// Wakes the accounts of these clients together. Returns whether all are awake; otherwise the delivery pauses until then.
+    fn are_awake(&mut self, clients: &[Destination], io: &Io<'_>) -> bool {
+        let accounts = clients.iter().map(|(jid, _)| jid.bare_str());
+        let Some(account) = self.engine.wake_accounts(accounts, io) else {
+            return true;
+        };
+        self.engine.when_awake(account, RoomTask::Awake);
+        self.rooms.incoming.is_paused = true;
+        false
     }
 
     /// The slice of listeners that a room's actor lacks, which it is told.
@@ -134,11 +156,11 @@ impl RoomService<'_> {
     /// Gives the next listener of a destroyed room its last presence, and returns it.
     fn close_next(&mut self, room: &BareJid, stamp: u64, close: &Close, io: &mut Io<'_>) -> Option<Jid> {
         let (jid, listener) = self.rooms.listeners.starting_at(room, &[]).next()?;
-        let (jid, session) = (jid.clone(), listener.session);
-        if let (Ok(from), Some(presence)) = (
-            room.with_resource(&listener.seat.nick),
-            unaddressed(close.presence.clone()),
-        ) {
+        let (jid, session, from) = (jid.clone(), listener.session, room.with_resource(&listener.seat.nick));
+        if !self.are_awake(&[(jid.clone(), session)], io) {
+            return Some(jid);
+        }
+        if let (Ok(from), Some(presence)) = (from, unaddressed(close.presence.clone())) {
             let presence = presence
                 .with_appended(&occupant_id(&close.secret, jid.bare_str()))
                 .with_from(from);

@@ -145,7 +145,7 @@ impl RoomService<'_> {
         self.resume_delivery();
     }
 
-    fn resume_delivery(&mut self) {
+    pub(super) fn resume_delivery(&mut self) {
         (self.rooms.incoming.is_paused, self.rooms.incoming.deliveries) = (false, 0);
         self.engine.defer(RoomTask::Deliver(0));
     }

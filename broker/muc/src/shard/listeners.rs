@@ -119,8 +119,8 @@ impl RoomService<'_> {
         let of_room = listeners.by_room.entry(room.clone()).or_default();
         of_room.insert(jid.clone(), Listener { session, seat });
         let Some(session) = session else { return };
-        let index = self.engine.sessions().find(session);
-        let visits = index.map(|_| listeners.by_session.entry(session).or_default());
+        let exists = self.engine.has_session(&jid.to_bare(), session, io);
+        let visits = exists.then(|| listeners.by_session.entry(session).or_default());
         if let Some(visits) = visits.filter(|visits| visits.unavailable_at < client.frame) {
             visits.rooms.reserve_exact(1);
             return visits.rooms.push(room.clone());

@@ -59,6 +59,8 @@ pub enum RoomTask {
     Retire,
     /// Deliver the incoming dispatches up to this stamp.
     Deliver(u64),
+    /// Go on with the delivery: the account of a listener is awake.
+    Awake,
     /// Do the next slice of this room's sweep.
     Sweep(BareJid),
     /// Send this room the exit of a client whose session has ended.
@@ -127,6 +129,10 @@ impl Service for RoomService<'_> {
         self.resume_rooms(io);
     }
 
+    fn session_taken_up(&mut self, index: SessionIndex, io: &mut Io<'_>) {
+        self.rewind_session(index, io);
+    }
+
     fn tick(&mut self, io: &mut Io<'_>) {
         self.retire_dispatches(io);
         self.tick_incoming();
@@ -141,6 +147,7 @@ impl Service for RoomService<'_> {
         match task {
             RoomTask::Deliver(committed) => self.deliver_dispatches(committed, io),
             RoomTask::Exit(room, client) => self.exit_room(&room, *client, io),
+            RoomTask::Awake => self.resume_delivery(),
             RoomTask::Retire => self.retire_dispatches(io),
             RoomTask::Sweep(room) => self.sweep_room(&room, io),
         }

@@ -15,7 +15,7 @@ use super::outgoing::OutgoingRow;
 use crate::rows::jid_in;
 use crate::{Result, RoomService};
 use heronry_broker_engine::engine::session::{WAITING, queue_key};
-use heronry_broker_engine::engine::{Io, Transaction};
+use heronry_broker_engine::engine::{Io, SessionIndex, Transaction};
 use heronry_broker_engine::link::rooms::{Client, Dispatch};
 use heronry_broker_engine::link::{Origin, SessionId};
 use heronry_broker_engine::rows::EvaluationRows;
@@ -31,6 +31,10 @@ const ROWS: usize = 256;
 pub(super) struct Replay {
     /// The stamp of its last dispatch.
     last: u64,
+    /// The stamp of each of its dispatches, with that of the last step.
+    stamps: BTreeMap<u64, u64>,
+    /// The sessions that those may be for, until they are taken up.
+    sleeping: BTreeSet<SessionId>,
     /// The stamp of the last step that each session has had.
     sessions: HashMap<SessionId, u64>,
     /// The last step and address that it has routed.
@@ -76,7 +80,7 @@ struct Inherited {
     sessions: BTreeSet<SessionId>,
 }
 
-impl Inherited {
+impl Replay {
     /// The stamp of the step that a delivery stems from, if it is one of the log.
     fn step_of(&self, origin: Origin) -> Option<u64> {
         let Origin::Stored { stamp } = origin else { return None };
@@ -96,9 +100,7 @@ impl RoomService<'_> {
             self.engine.advance_clock(last_step);
             self.rooms.replay.last = last;
             self.rooms.incoming.waiting = inherited.stamps.keys().map(|stamp| (*stamp, None)).collect();
-            for session in &inherited.sessions {
-                self.rewind_session(*session, &inherited, io);
-            }
+            (self.rooms.replay.stamps, self.rooms.replay.sleeping) = (inherited.stamps, inherited.sessions);
         }
         for row in inherited.listeners {
             if let Ok(room) = BareJid::parse(&row.room) {
@@ -139,11 +141,12 @@ impl RoomService<'_> {
 
     /// Finds where a session continues. Steps after that which wait in the queue of an attached session are taken out
     /// and replayed, too: earlier ones may have been lost on their way to the edge.
-    fn rewind_session(&mut self, id: SessionId, inherited: &Inherited, io: &mut Io<'_>) {
-        let index = self.engine.sessions().find(id);
-        let Some(session) = index.and_then(|index| self.engine.session(index)) else {
+    pub(super) fn rewind_session(&mut self, index: SessionIndex, io: &mut Io<'_>) {
+        let replay = &mut self.rooms.replay;
+        let Some(session) = self.engine.session(index).filter(|it| replay.sleeping.remove(&it.id)) else {
             return;
         };
+        let (id, inherited) = (session.id, &*replay);
         let mut transaction = Transaction::of(&session.full.bare());
         let queue = session
             .drain

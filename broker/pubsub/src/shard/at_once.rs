@@ -42,7 +42,8 @@ impl PubsubService<'_> {
         let one_each = subscribers
             .windows(2)
             .all(|pair| matches!(pair, [one, other] if one.jid != other.jid));
-        if !one_each {
+        let accounts = subscribers.iter().map(|subscriber| subscriber.jid.bare_str());
+        if !one_each || self.engine.wake_accounts(accounts, io).is_some() {
             return None;
         }
         let mut sessions = Vec::new();

@@ -143,6 +143,9 @@ impl PubsubService<'_> {
 
     /// Sends the digests that are due.
     pub(super) fn send_digests(&mut self, io: &mut Io<'_>) {
+        if !self.engine.are_all_awake() {
+            return;
+        }
         let (prefix, rows) = (self.digest_key(Part::Due, &[]), self.engine.rows(io));
         for Due { at, name, key, .. } in self.pubsub.digest_deadlines.due(&prefix, &rows, io.now.0, DIGESTS) {
             if self.digest(&name, io).is_some_and(|digest| digest.due == at) {

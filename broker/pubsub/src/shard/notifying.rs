@@ -8,6 +8,8 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::service::PubsubTask;
+use super::shortcuts::subscribers_in;
 use super::turns::{Turn, Turns};
 use crate::{Pubsub, PubsubService, notifying_key, notifyings_prefix, subscribers_prefix};
 use heronry_broker_engine::actors::node_actor::{Notification, SliceAnswer, SliceRequest};
@@ -19,6 +21,7 @@ use heronry_broker_engine::link::address::NodeAddress;
 use heronry_broker_engine::link::pubsub::{Notify, PubsubEffect};
 use heronry_broker_engine::rows::for_each_row;
 use heronry_rows::{Key, Rows as _, Value};
+use heronry_xmpp::jid::Jid;
 
 /// How long a notification is kept after its last slice. A link that loses a delivery is known to have done so by then,
 /// and that begins another round of the term.
@@ -48,6 +51,8 @@ pub(super) struct Notifying {
     inherited: u64,
     /// The nodes whose actors have been asked for a slice, with its notification.
     asked: Vec<(Turn, Arc<PubsubEffect>)>,
+    /// The turns that wait for the accounts of subscribers to wake.
+    waiting: HashMap<NodeAddress, Turn>,
     /// The notification that was read last, with its stamp. The others are rows only.
     current: Option<(u64, Arc<PubsubEffect>)>,
     /// Notifications that are delivered, oldest first.
@@ -198,6 +203,9 @@ impl PubsubService<'_> {
                     has_followers,
                 }) => {
                     // The contacts are in the row, so no subscribers are read.
+                    let Some(turn) = self.unless_asleep(turn, contacts.iter(), io) else {
+                        continue;
+                    };
                     self.notify_contacts(notify, contacts, *has_followers, stamp, io);
                     self.delivered(notify, stamp, io);
                     self.end_turn(turn, None, io);
@@ -216,8 +224,12 @@ impl PubsubService<'_> {
                 && let Some(few) = self.few_subscribers(&prefix, io)
             {
                 at_once += 1;
+                let few = Subscriber::read_all(few, prefix.len());
+                let Some(turn) = self.unless_asleep(turn, few.iter().map(|it| &it.jid), io) else {
+                    continue;
+                };
                 self.pubsub.notifying.burst += notify.stanza.size();
-                self.notify_these(notify, stamp, &Subscriber::read_all(few, prefix.len()), io);
+                self.notify_these(notify, stamp, &few, io);
                 self.delivered(notify, stamp, io);
                 self.end_turn(turn, None, io);
                 continue;
@@ -270,6 +282,11 @@ impl PubsubService<'_> {
         let Some((turn, notification)) = asked.extract_if(.., |(turn, _)| turn.address == *address).next() else {
             return;
         };
+        let subscribers = answer.slice.iter().flat_map(|slice| subscribers_in(slice));
+        let addresses = subscribers.filter_map(|(_, subscriptions, _)| Some(&subscriptions.first()?.jid));
+        let Some(turn) = self.unless_asleep(turn, addresses, io) else {
+            return self.continue_notifying(io);
+        };
         let mut next = None;
         if let (PubsubEffect::Notify(notify), Ok(members), Some(rendering)) =
             (&*notification, answer.slice, answer.rendering)
@@ -282,6 +299,25 @@ impl PubsubService<'_> {
         }
         self.end_turn(turn, next, io);
         self.continue_notifying(io);
+    }
+
+    /// Wakes the accounts of a turn together. Returns the turn unless it has to wait for one of them.
+    fn unless_asleep<'j>(&mut self, turn: Turn, to: impl Iterator<Item = &'j Jid>, io: &Io<'_>) -> Option<Turn> {
+        let Some(account) = self.engine.wake_accounts(to.map(Jid::bare_str), io) else {
+            return Some(turn);
+        };
+        self.engine.when_awake(account, PubsubTask::Awake(turn.address.clone()));
+        self.pubsub.notifying.waiting.insert(turn.address.clone(), turn);
+        None
+    }
+
+    /// Gives a node the turn again that has waited for an account.
+    pub(super) fn continue_turn(&mut self, address: &NodeAddress, io: &mut Io<'_>) {
+        let notifying = &mut self.pubsub.notifying;
+        if let Some(turn) = notifying.waiting.remove(address) {
+            notifying.turns.again(turn, io.now.0);
+            self.continue_notifying(io);
+        }
     }
 
     /// Notes that all subscribers in this shard have the notification.

@@ -30,6 +30,8 @@ use heronry_xmpp::stanza::{Stanza, StanzaError};
 pub enum PubsubTask {
     /// Subscribers are notified: the row with this stamp is committed.
     Notify(u64, Arc<PubsubEffect>),
+    /// A node goes on with its turn: the account of a subscriber is awake.
+    Awake(NodeAddress),
     /// A node removes the next items that it has no room for.
     Evict(Box<Evicting>),
     /// A node checks the next slice of its subscribers: the last slice is committed.
@@ -92,6 +94,7 @@ impl Service for PubsubService<'_> {
     fn perform(&mut self, task: PubsubTask, io: &mut Io<'_>) {
         match task {
             PubsubTask::Notify(stamp, notification) => self.begin_notifying(stamp, notification, io),
+            PubsubTask::Awake(address) => self.continue_turn(&address, io),
             PubsubTask::Evict(evicting) => self.evict_slice(evicting, io),
             PubsubTask::GoOnClosing(address) => self.continue_closing(&address, io),
             PubsubTask::QuotaAnswered(verdict) => self.quota_answered(*verdict, io),

@@ -115,7 +115,7 @@ impl PubsubService<'_> {
 }
 
 /// The position, the subscriptions and the shortcut of each subscriber.
-fn subscribers_in(slice: &Slice) -> impl Iterator<Item = (usize, &[Subscriber], Option<Shortcut>)> {
+pub(super) fn subscribers_in(slice: &Slice) -> impl Iterator<Item = (usize, &[Subscriber], Option<Shortcut>)> {
     let members = slice.members.iter().enumerate();
     members.filter_map(|(position, member)| match member {
         Member::Subscriber(subscriptions, shortcut) => Some((position, &subscriptions[..], *shortcut)),

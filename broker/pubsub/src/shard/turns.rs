@@ -109,6 +109,14 @@ impl Turns {
         }
     }
 
+    /// Ends a turn that has done nothing.
+    pub(super) fn again(&mut self, turn: Turn, now: u64) {
+        let first = self.by_node.get(&turn.address).and_then(VecDeque::front);
+        if let Some(deadline) = first.map(|first| first.deadline) {
+            self.wait(turn.address, deadline, now);
+        }
+    }
+
     fn wait(&mut self, address: NodeAddress, deadline: Option<u64>, now: u64) {
         self.clock = now.max(self.clock + 1);
         let whenever = self.clock.saturating_add(UNHURRIED);

@@ -110,6 +110,9 @@ pub struct World {
     stalled: Vec<Party>,
     /// What passes between this edge and the shards is lost.
     cut_off: Option<EdgeId>,
+    /// For how long each new leader holds its background pass back, so that only steps wake accounts. With an odd seed it
+    /// does at first.
+    pub pass_held_for: Duration,
     /// A shard that is never told that an edge has died. It only does not hear one that is dead or stalled.
     pub unaware_of_deaths: Option<usize>,
 }
@@ -201,6 +204,7 @@ impl World {
             to_come: None,
             stalled: Vec::new(),
             cut_off: None,
+            pass_held_for: Duration::from_millis(seed % 2 * 750),
             unaware_of_deaths: None,
         };
         for shard in 0..shards {

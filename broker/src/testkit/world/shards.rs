@@ -37,6 +37,8 @@ pub(super) struct Host {
     pub(super) vacant: bool,
     /// There is no quorum until then.
     pub(super) powerless: Duration,
+    /// The background pass of its leader is held back until then.
+    pass_held_until: Duration,
     pub(super) clock: u64,
     /// Its [followers](super::replicas), among them the replicas that led once and live.
     pub(super) former: Vec<(EdgeId, Shard)>,
@@ -107,6 +109,7 @@ impl World {
             rows_scanned: 0,
             vacant: true,
             powerless: Duration::ZERO,
+            pass_held_until: Duration::ZERO,
             clock: 0,
             former: Vec::new(),
             exists: false,
@@ -145,6 +148,9 @@ impl World {
         host.vacant = false;
         host.term += 1;
         let term = host.term;
+        if term > 1 {
+            host.pass_held_until = self.elapsed + self.pass_held_for;
+        }
         if term.is_multiple_of(2) {
             self.with_shard(shard, |shard, io| shard.load_ahead(&[], io).expect("readable"));
         }
@@ -177,6 +183,7 @@ impl World {
         let mut out = Vec::new();
         let now = BEGINNING + self.elapsed.as_micros() as u64;
         let host = &mut self.hosts[place];
+        host.shard.engine.hold_pass(self.elapsed < host.pass_held_until);
         let Host { disk, clock, .. } = host;
         let shard = match former {
             None => &mut host.shard,

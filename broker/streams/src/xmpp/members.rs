@@ -339,7 +339,14 @@ impl XmppService<'_> {
         }
     }
 
-    fn join(&mut self, sender: &Sender, key: Key, row: MemberRow, io: &mut Io<'_>) -> Result<MemberId, StanzaError> {
+    fn join(
+        &mut self,
+        sender: &Sender,
+        key: Key,
+        mut row: MemberRow,
+        io: &mut Io<'_>,
+    ) -> Result<MemberId, StanzaError> {
+        sender.full.bare_str().clone_into(&mut row.account);
         let (owner, consumer) = (Owner::Session(sender.id), consumer_in(&row.node)?);
         let id = self
             .service()

@@ -47,6 +47,8 @@ pub(super) struct Requests {
     answered: VecDeque<(SessionId, u64)>,
     /// All members and readers.
     by_session: BTreeSet<(SessionId, u64)>,
+    /// The rows of a former term, until their sessions are taken up.
+    inherited: BTreeMap<SessionId, Vec<(heronry_rows::Key, rows::Inherited)>>,
     /// By ticket.
     settlements: BTreeMap<u64, settling::Settlement>,
 }
@@ -159,6 +161,7 @@ impl XmppService<'_> {
         self.tick_members(io);
         self.tick_readers(io);
         self.forget_readers(io);
+        self.forget_inherited(io);
     }
 
     /// XEP-0254 §4: unavailable presence ends a session's subscriptions. Its end takes all that it has.

@@ -19,6 +19,9 @@ use heronry_xmpp::xml::Element;
 pub(super) const MEMBER: u8 = 0;
 pub(super) const READER: u8 = 1;
 
+/// The ended sessions whose rows one tick deletes.
+const FORGOTTEN_MAX: usize = 64;
+
 /// A member of a consumer.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct MemberRow {
@@ -40,6 +43,17 @@ pub(super) struct MemberRow {
     /// The records that the session has been given and has not settled, in that order.
     #[prost(message, repeated, tag = "6")]
     pub(super) held: Vec<Held>,
+    /// The bare JID of its session, by which a new leader wakes that at once. Earlier versions do not write it.
+    #[prost(string, tag = "7")]
+    pub(super) account: String,
+}
+
+/// The row of a member or a reader, until the new leader has its session.
+#[derive(Debug)]
+pub(super) enum Inherited {
+    Member(MemberRow),
+    Reader(ReaderRow),
+    Damaged,
 }
 
 /// A [`RecordId`] in a row.
@@ -134,34 +148,67 @@ pub(super) fn key(engine: &Engine, kind: u8, session: SessionId, frame: u64) -> 
 }
 
 impl XmppService<'_> {
-    /// Goes on with the members and readers of the former leader. `xmpp_members_max` bounds their number.
+    /// Reads the members and readers of the former leader, and wakes their accounts. `xmpp_members_max` bounds their number.
     pub(crate) fn begin_term(&mut self, io: &mut Io<'_>) {
-        let (prefix, mut rows) = (shard_key(Table::StreamRequest, self.engine.own_slot(), &[]), Vec::new());
+        let prefix = shard_key(Table::StreamRequest, self.engine.own_slot(), &[]);
+        let (inherited, mut accounts) = (&mut self.streams.xmpp.inherited, Vec::new());
         let read = for_each_row(io.rows, &prefix, |key, value| {
             let (kind, rest) = key.get(prefix.len()..)?.split_first()?;
             let session = SessionId::from_bytes(rest.split_last_chunk::<8>()?.0)?;
-            rows.push((key.clone(), *kind, session, value.clone()));
+            let row = match *kind {
+                MEMBER => MemberRow::decode(value.clone()).map(Inherited::Member),
+                _ => ReaderRow::decode(value.clone()).map(Inherited::Reader),
+            };
+            let row = row.unwrap_or(Inherited::Damaged);
+            accounts.extend(match &row {
+                Inherited::Member(row) => Some(row.account.clone()),
+                Inherited::Reader(row) => row.waiting.result(None).to.map(|to| to.bare_str().to_owned()),
+                Inherited::Damaged => None,
+            });
+            inherited.entry(session).or_default().push((key.clone(), row));
             Some(())
         });
         if let Err(error) = read {
             tracing::error!(%error, "the members and readers of sessions cannot be read");
         }
-        let mut transaction = Transaction::of_shard();
-        for (key, kind, session, value) in rows {
-            let goes_on = self.sender(session).and_then(|sender| match kind {
-                MEMBER => self.rejoin(
-                    &mut transaction,
-                    &sender,
-                    key.clone(),
-                    MemberRow::decode(value).ok()?,
-                    io,
-                ),
-                _ => self.read_again(&sender, ReaderRow::decode(value).ok()?, io),
+        let sessions = Vec::from_iter(inherited.keys().copied());
+        self.engine.wake_accounts(accounts.iter().map(String::as_str), io);
+        for session in sessions {
+            if self.sender(session).is_some() {
+                self.continue_inherited(session, io);
+            }
+        }
+    }
+
+    /// Goes on with the members and readers of a session, or deletes their rows if that is gone.
+    pub(crate) fn continue_inherited(&mut self, session: SessionId, io: &mut Io<'_>) {
+        let Some(rows) = self.streams.xmpp.inherited.remove(&session) else {
+            return;
+        };
+        let sender = self.sender(session);
+        let mut transaction = sender
+            .as_ref()
+            .map_or_else(Transaction::of_shard, |it| it.transaction());
+        for (key, row) in rows {
+            let goes_on = sender.as_ref().and_then(|sender| match row {
+                Inherited::Member(row) => self.rejoin(&mut transaction, sender, key.clone(), row, io),
+                Inherited::Reader(row) => self.read_again(sender, row, io),
+                Inherited::Damaged => None,
             });
             if goes_on.is_none() {
                 transaction.delete(key);
             }
         }
         self.engine.finish(transaction, io);
+    }
+
+    /// Deletes some of the rows whose sessions no account has had.
+    pub(super) fn forget_inherited(&mut self, io: &mut Io<'_>) {
+        if self.engine.are_all_awake() {
+            let sessions = self.streams.xmpp.inherited.keys().copied();
+            for session in Vec::from_iter(sessions.take(FORGOTTEN_MAX)) {
+                self.continue_inherited(session, io);
+            }
+        }
     }
 }

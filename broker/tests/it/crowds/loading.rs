@@ -6,7 +6,12 @@ use super::*;
 fn a_follower_loads_ahead_with_the_writes_that_are_not_applied() {
     // The election comes after so many slices, or after all.
     for slices in [3, 1000] {
-        let mut crowd = Crowd::new(false).with_clients();
+        // Only a shard without the migrations has much to load.
+        let config = Config {
+            feature_level: heronry_broker::levels::MIGRATIONS - 1,
+            ..Config::clone(probe::config(&Crowd::new(false).shard))
+        };
+        let mut crowd = Crowd::of(config).with_clients();
         let version = crowd.account("fleet");
         crowd.pass(8, Duration::from_millis(250));
         crowd.connect(CROWD, CROWD, version);
@@ -25,7 +30,7 @@ fn a_follower_loads_ahead_with_the_writes_that_are_not_applied() {
 
         unapplied.iter().for_each(|batch| crowd.disk.apply(batch));
         crowd.step(|shard, io| shard.lead(2, io).unwrap());
-        assert_eq!(crowd.pending.is_empty(), is_loaded);
+        assert_eq!(crowd.counts() != (0, 0), is_loaded);
         crowd.run();
         crowd.send(ToShard::Attach {
             sessions: Vec::new(),

@@ -136,10 +136,15 @@ impl Crowd {
         }
     }
 
-    /// Lets the shard take up the sessions that no edge has attached.
+    /// Lets time pass until the background pass has proposed a slice.
     fn take_over(&mut self) {
-        while !self.shard.is_leading() {
-            assert!(self.round());
+        let until = self.elapsed + Duration::from_secs(20);
+        while !self.pending.iter().any(|it| matches!(it, Output::Propose { .. })) {
+            assert!(self.elapsed < until);
+            if !self.round() {
+                self.elapsed += Duration::from_secs(1);
+                self.step(Shard::tick);
+            }
         }
     }
 
@@ -362,10 +367,6 @@ fn sessions_that_no_edge_attaches_end_in_slices_and_keep_what_comes_meanwhile() 
         crowd.step(|shard, io| shard.lead(2, io).unwrap());
         crowd.run();
         crowd.step(|shard, io| shard.edge_died(EDGE, io));
-        crowd.elapsed += Duration::from_secs(3);
-        if !crowd.shard.is_leading() {
-            crowd.step(Shard::tick);
-        }
         crowd.take_over();
         crowd.assert_little_is_ahead();
         let message = format!(

@@ -1,8 +1,8 @@
 //! A takeover that outlasts `forward_timeout`.
 
-use heronry_broker::levels::SLOW_TAKEOVERS;
+use heronry_broker::levels::{LAZY_ATTACHMENT, MIGRATIONS, SLOW_TAKEOVERS};
 
-use super::recovery::{OTHER, TERM, beside_another_shard, message_for};
+use super::recovery::{OTHER, TERM, beside_another_shard, beside_another_shard_at, message_for};
 use super::*;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -31,12 +31,8 @@ fn messages_wait_longer_only_while_another_shard_is_taking_over() {
 #[test]
 fn a_leader_whose_edge_attaches_slowly_says_so_and_keeps_its_clients() {
     for (level, notices) in [(SLOW_TAKEOVERS, 3), (SLOW_TAKEOVERS - 1, 0)] {
-        let (mut crowd, ..) = beside_another_shard();
-        let config = Config {
-            feature_level: level,
-            ..Config::clone(probe::config(&crowd.shard))
-        };
-        crowd.shard = Shard::new(ShardId(0), Arc::new(config));
+        let (mut crowd, ..) = beside_another_shard_at(level);
+        crowd.shard = Shard::new(ShardId(0), Arc::clone(probe::config(&crowd.shard)));
         crowd.step(|shard, io| shard.lead(2, io).unwrap());
         for last in [false; 14].into_iter().chain([true]) {
             crowd.shard.await_living_edges(|_| true, crowd.elapsed);
@@ -65,7 +61,7 @@ fn the_time_in_which_a_shard_has_read_nothing_is_added_to_its_time_outs() {
 
 #[test]
 fn an_edge_is_awaited_while_parts_come_and_not_for_ever() {
-    let (mut crowd, ..) = beside_another_shard();
+    let (mut crowd, ..) = beside_another_shard_at(LAZY_ATTACHMENT - 1);
     crowd.step(|shard, io| shard.lead(2, io).unwrap());
     crowd.run();
     let pass = |crowd: &mut Crowd, seconds| {
@@ -88,7 +84,7 @@ fn an_edge_is_awaited_while_parts_come_and_not_for_ever() {
 
 #[test]
 fn a_leader_that_has_much_to_load_says_so_at_once() {
-    let (mut crowd, ..) = beside_another_shard();
+    let (mut crowd, ..) = beside_another_shard_at(MIGRATIONS - 1);
     let version = crowd.account(&crowd.fleet.clone());
     for client in 1..CROWD {
         crowd.connect(client, client, version);

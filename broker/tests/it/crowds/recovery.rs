@@ -83,7 +83,13 @@ fn deliveries_under_way_to_a_dead_edge_are_stored_once_in_slices() {
 
 /// A shard with a device and a client, and a name and a topic of the other shard.
 pub(super) fn beside_another_shard() -> (Crowd, String, String) {
+    beside_another_shard_at(heronry_broker::levels::HIGHEST)
+}
+
+/// The same at a feature level.
+pub(super) fn beside_another_shard_at(feature_level: u32) -> (Crowd, String, String) {
     let config = Config {
+        feature_level,
         recovery_slice: 2,
         ..Config::alone("example.org", 2)
     };
@@ -150,9 +156,8 @@ fn an_edge_that_dies_while_the_shard_takes_over_loses_what_it_has_attached() {
         asking: vec![Conn(CROWD)],
         last: true,
     });
-    assert!(!crowd.shard.is_leading());
     crowd.step(|shard, io| shard.edge_died(EDGE, io));
-    crowd.run();
+    crowd.pass(1, Duration::from_millis(250));
     assert_eq!(crowd.counts(), (0, 1));
 }
 
@@ -196,17 +201,24 @@ fn the_sessions_that_a_former_leader_is_asked_about_are_listed_in_slices() {
     crowd.shard = Shard::new(ShardId(0), Arc::clone(probe::config(&crowd.shard)));
     crowd.step(|shard, io| shard.lead(2, io).unwrap());
     crowd.run();
+    let former = EdgeId { start: 2, ..EDGE };
     let (sessions, last) = (Vec::new(), true);
-    crowd.step(|shard, io| shard.from_replica(EDGE, shard.term(), ToReplica::UnderWay { sessions, last }, io));
-    let asked = |crowd: &Crowd| {
-        let parts = crowd.to_replicas.iter().map(|message| match message {
-            ToReplica::Missing { sessions, .. } => sessions.len() as u64,
-            _ => 0,
-        });
-        parts.sum::<u64>()
-    };
+    crowd.step(|shard, io| shard.from_replica(former, shard.term(), ToReplica::UnderWay { sessions, last }, io));
     crowd.step(|shard, io| shard.edge_died(EDGE, io));
-    assert_eq!(asked(&crowd), 0);
-    crowd.run();
-    assert_eq!((asked(&crowd), crowd.shard.is_leading()), (CROWD / 2, false));
+    crowd.pass(1, Duration::from_millis(250));
+    let mut asked = 0;
+    while let Some(ToReplica::Missing { sessions, .. }) = crowd.to_replicas.pop() {
+        assert!(sessions.len() <= Config::RECOVERY_SLICE && crowd.shard.is_leading());
+        asked += sessions.len() as u64;
+        let (sessions, knowledge) = (Vec::new(), Default::default());
+        let answer = ToReplica::Attach {
+            sessions,
+            last,
+            knowledge,
+        };
+        crowd.to_replicas.clear();
+        crowd.step(|shard, io| shard.from_replica(former, shard.term(), answer, io));
+        crowd.run();
+    }
+    assert_eq!((asked, crowd.rows(Table::Session)), (CROWD / 2, 0));
 }

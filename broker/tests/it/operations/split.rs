@@ -227,6 +227,8 @@ fn a_drain_ends_by_itself_and_its_attempt_with_it() {
     assert_eq!(world.answer_of(0, Administer::Federation), Administered::Unavailable);
     world.pass(DRAIN_TIMEOUT);
     world.assert_served();
+    // A shard is ready only after the background pass of its new round.
+    world.calm();
     for action in [Action::Seal, Action::Drain, Action::Cut] {
         assert_eq!(world.split_step(0, action, 1).phase, Phase::Ready, "{action:?}");
     }

@@ -14,12 +14,12 @@ use heronry_xmpp::xep::{muc, pubsub};
 use heronry_xmpp::xml::{CLIENT, Element};
 
 const SHARING: [Topology; 2] = [Topology::Together, Topology::Machines];
-const DEVICES: usize = 8;
+pub(super) const DEVICES: usize = 8;
 const ROOM: &str = "hall@conference.example.org";
 
 type Scene = fn(Topology, u64) -> World;
 
-fn death(machine: usize, variant: usize) -> Fault {
+pub(super) fn death(machine: usize, variant: usize) -> Fault {
     Fault::Machine {
         machine,
         keep_messages: variant & 1 == 1,
@@ -27,7 +27,7 @@ fn death(machine: usize, variant: usize) -> Fault {
     }
 }
 
-fn hand_over(shard: usize, keep: bool) -> Fault {
+pub(super) fn hand_over(shard: usize, keep: bool) -> Fault {
     Fault::Deposed {
         shard,
         keep_messages: keep,
@@ -171,7 +171,7 @@ fn changes_for_the_holder_are_lost_at_every_step() {
 }
 
 /// Devices that are subscribed to a pubsub node and are in a room. The even ones are at the first edge.
-fn crowd(topology: Topology, seed: u64) -> World {
+pub(super) fn crowd(topology: Topology, seed: u64) -> World {
     let text: String = (0..DEVICES)
         .map(|who| format!("device{who}/desk connects managed\n"))
         .collect();
@@ -214,7 +214,7 @@ fn request(world: &mut World, who: usize, xml: &str) {
 }
 
 /// A device publishes, speaks in the room, and writes to everybody.
-fn speak(world: &mut World, who: usize, number: usize, bytes: usize) {
+pub(super) fn speak(world: &mut World, who: usize, number: usize, bytes: usize) {
     let body = format!("<body>{}</body>", "x".repeat(bytes));
     let item = format!("<item><e xmlns='urn:example'>{body}</e></item>");
     request(world, who, &format!("<publish node='news'>{item}</publish>"));
@@ -226,7 +226,7 @@ fn speak(world: &mut World, who: usize, number: usize, bytes: usize) {
 }
 
 /// Resumes the sessions of the devices that have lost their sockets.
-fn resume_all(world: &mut World) -> Vec<(FullJid, Element)> {
+pub(super) fn resume_all(world: &mut World) -> Vec<(FullJid, Element)> {
     let mut heard = world.quiet();
     for who in (0..DEVICES).map(device) {
         if !world.devices[world.told(&who)].is_online() {
@@ -239,7 +239,7 @@ fn resume_all(world: &mut World) -> Vec<(FullJid, Element)> {
 }
 
 /// Each device has resumed, has seen nobody leave, and has got these messages of each kind once and in order.
-fn check_heard(world: &World, heard: &[(FullJid, Element)], numbers: &[usize], what: &str) {
+pub(super) fn check_heard(world: &World, heard: &[(FullJid, Element)], numbers: &[usize], what: &str) {
     for who in (0..DEVICES).map(device) {
         assert_eq!(world.devices[world.told(&who)].log.rebound, 0, "{what}: {who}");
         let own = || heard.iter().filter(|(to, _)| *to == who).map(|(_, stanza)| stanza);
@@ -265,7 +265,7 @@ fn exposed(world: &World, topology: Topology, machine: usize) -> Vec<(usize, usi
 }
 
 /// A crowd in which a shard with sessions of the first edge is led on its machine. Returns that shard and their number.
-fn exposed_crowd(topology: Topology, seed: u64) -> (World, usize, usize) {
+pub(super) fn exposed_crowd(topology: Topology, seed: u64) -> (World, usize, usize) {
     let mut world = crowd(topology, seed);
     let shard = world.shard_of(&device(2).bare());
     while world.node_of_leader(shard) != core_of(topology, 0) {

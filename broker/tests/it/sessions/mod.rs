@@ -7,3 +7,4 @@ pub(crate) mod repeats;
 mod restarts;
 mod slow;
 mod timeouts;
+mod waking;

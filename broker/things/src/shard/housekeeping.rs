@@ -36,6 +36,9 @@ impl ThingsService<'_> {
             let Some(due) = self.things.deadlines.due(&prefix, &rows, now, 1).pop() else {
                 return;
             };
+            if home_of(&due.value).is_ok_and(|home| !self.engine.wake_account(home.as_str(), io)) {
+                return;
+            }
             let is_turn = Table::of_key(&due.value) == Some(Table::Rollout);
             spent += if is_turn { TURN } else { 1 };
             self.maintain(&due.key, &due.value, io, |kind, cx| (kind.expire)(cx, &due.value));

@@ -79,6 +79,8 @@ pub struct Things {
 pub enum Task {
     /// A message goes into the twin of its account.
     Profile(profiles::ProfilePublish),
+    /// A request goes on: the account of its thing is awake.
+    Request(Receipt, Box<Forward>),
     /// This account gets the commands whose turn it is.
     Advance(BareJid),
     /// A publish may answer a command; the flag says that it has a security label above the lowest.
@@ -133,9 +135,15 @@ impl ThingsService<'_> {
             self.run_claim(receipt, request, io);
             return Ok(());
         }
+        let route = request.route(self.engine.config())?;
+        if let Some(home) = self.sleeping_home(&request, &route, io)? {
+            let task = Task::Request(receipt, Box::new(forward.clone()));
+            self.engine.when_awake(&home, task);
+            return Ok(());
+        }
         // The rows that the request reads may be in a batch of any home.
         let mut transaction = Transaction::of_shard();
-        let part = match request.route(self.engine.config())? {
+        let part = match route {
             Route::Home(home, handler) | Route::After(_, home, handler) => {
                 self.answer_at_home(receipt, forward, &home, &request, handler, io);
                 return Ok(());
@@ -171,6 +179,43 @@ impl ThingsService<'_> {
         self.answer_when_known(&mut transaction, receipt, &request, replies, io);
         self.engine.finish(transaction, io);
         Ok(())
+    }
+
+    /// Wakes the accounts of the things that a request concerns. Returns one that is not awake.
+    fn sleeping_home(&mut self, request: &Request, route: &Route, io: &Io<'_>) -> Result<Option<String>> {
+        let homes_of = |entries: Vec<(Key, Value)>| entries.into_iter().filter_map(|(_, key)| home_of(&key).ok());
+        let mut homes = Vec::new();
+        match route {
+            _ if self.engine.are_all_awake() => {}
+            Route::Home(home, _) | Route::After(_, home, _) => homes.push(home.clone()),
+            Route::LookUp(terms, _) => {
+                for term in terms {
+                    homes.extend(homes_of(self.namesakes(term, io)?));
+                }
+            }
+            Route::Sweep(term, _) => homes.extend(homes_of(self.next_to_sweep(request, term, io)?)),
+            Route::List(_) => {}
+        }
+        let homes = homes.iter().map(BareJid::as_str);
+        Ok(self.engine.wake_accounts(homes, io).map(str::to_owned))
+    }
+
+    /// The entries of the index that a look-up tries.
+    fn namesakes(&self, term: &IndexTerm, io: &Io<'_>) -> Result<Vec<(Key, Value)>> {
+        let prefix = term.prefix(self.engine.own_slot());
+        let entries = self.engine.rows(io).scan(&prefix, &prefix, NAMESAKES);
+        entries.map_err(unreadable)
+    }
+
+    /// The entries of a sweep's slice, and the first one of the next.
+    fn next_to_sweep(&self, request: &Request, term: &IndexTerm, io: &Io<'_>) -> Result<Vec<(Key, Value)>> {
+        let prefix = term.prefix(self.engine.own_slot());
+        let cursor = request
+            .payload
+            .attr(CURSOR)
+            .and_then(|cursor| BASE64.decode(cursor).ok());
+        let from = [&prefix[..], &cursor.unwrap_or_default()].concat();
+        self.engine.rows(io).scan(&prefix, &from, SWEPT + 1).map_err(unreadable)
     }
 
     fn answer_at_home(
@@ -241,9 +286,7 @@ impl ThingsService<'_> {
         io: &mut Io<'_>,
     ) -> Result<Option<Element>> {
         for term in terms {
-            let prefix = term.prefix(self.engine.own_slot());
-            let entries = self.engine.rows(io).scan(&prefix, &prefix, NAMESAKES);
-            for (_, key) in entries.map_err(unreadable)? {
+            for (_, key) in self.namesakes(term, io)? {
                 let home = home_of(&key)?;
                 if let Some(found) = self.transact_at_home(&home, io, |cx| finder(cx, request, &key))? {
                     return Ok(Some(found));
@@ -261,17 +304,7 @@ impl ThingsService<'_> {
         change: Sweeper,
         io: &mut Io<'_>,
     ) -> Result<Option<Element>> {
-        let prefix = term.prefix(self.engine.own_slot());
-        let cursor = request
-            .payload
-            .attr(CURSOR)
-            .and_then(|cursor| BASE64.decode(cursor).ok());
-        let from = [&prefix[..], &cursor.unwrap_or_default()].concat();
-        let entries = self
-            .engine
-            .rows(io)
-            .scan(&prefix, &from, SWEPT + 1)
-            .map_err(unreadable)?;
+        let entries = self.next_to_sweep(request, term, io)?;
         for (_, key) in entries.iter().take(SWEPT) {
             self.transact_at_home(&home_of(key)?, io, |cx| change(cx, request, key))?;
         }
@@ -308,7 +341,11 @@ impl ThingsService<'_> {
         let result = evaluate(&mut cx)?;
         super::rollouts::jobs::follow(&mut cx)?;
         let announcement = sharing::follow(&mut cx)?;
+        let has_sought_sessions = cx.has_sought_sessions.get();
         let (writes, caused) = (cx.rows.into_last_writes(), cx.caused);
+        if has_sought_sessions {
+            self.engine.catch_up_later(home.as_str(), io);
+        }
         let sizes = writes
             .iter()
             .map(Write::size)
@@ -468,6 +505,10 @@ impl Service for ThingsService<'_> {
     fn perform(&mut self, task: Task, io: &mut Io<'_>) {
         match task {
             Task::Profile(publish) => self.profile_publishes(&publish, io),
+            Task::Request(receipt, forward) => self.forwarded(receipt, *forward, io),
+            Task::Advance(device) if !self.engine.wake_account(device.as_str(), io) => {
+                self.engine.when_awake(device.as_str(), Task::Advance(device.clone()));
+            }
             Task::Advance(device) => self.advance(&device, None, io),
             Task::Answer(publish, is_labelled) => self.hear_answer(&publish, is_labelled, io),
         }

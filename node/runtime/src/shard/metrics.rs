@@ -105,6 +105,10 @@ pub const METRICS: &[Metric] = &[
     Metric::counter("heronry_services_used_total", "Uses of the services of the domain")
         .with(&[("what", "`invitation` (made), `key-redeemed` (an account made with a key or an invitation), `multicast`, `external-services`")])
         .each(&[&["invitation", "key-redeemed", "multicast", "external-services"]]),
+    Metric::histogram(
+        "heronry_shard_takeover_seconds",
+        "Time from the beginning of a shard's term until all its XMPP sessions are attached; the shard serves meanwhile",
+    ),
     Metric::counter(
         "heronry_shard_slow_reports_total",
         "Times a shard told the others that it was slow and made progress; requests then wait beyond their time-outs",
@@ -353,6 +357,7 @@ pub(super) fn event(event: Event) {
         Event::Passivated(reason) => {
             counter!("heronry_shard_entities_passivated_total", "reason" => reason).increment(1);
         }
+        Event::TakenOver(time) => histogram!("heronry_shard_takeover_seconds").record(time.as_secs_f64()),
         Event::Slow => counter!("heronry_shard_slow_reports_total").increment(1),
         Event::StartedOver => counter!("heronry_shard_started_over_total").increment(1),
     }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::engine::account::disco;
+use crate::engine::session::Session;
 use crate::engine::{Engine, Hooks, Io, Router, SessionIndex, Transaction};
 use crate::link::{Interests, Origin, SessionId};
 use heronry_rows::Timestamp;
@@ -41,7 +42,9 @@ pub(crate) struct Capabilities {
     /// Sessions to look at again: their hash is known now, or their own device has to be queried.
     looked_at_soon: VecDeque<SessionId>,
     /// When the term began. The queries of former leaders are awaited for [`ANSWER_TIMEOUT`] from then.
-    began: Option<Duration>,
+    began: Duration,
+    /// The sessions of former terms whose capabilities are unknown.
+    inherited: VecDeque<SessionId>,
     uses: u64,
 }
 
@@ -73,9 +76,17 @@ impl Capabilities {
     pub(crate) fn begin(&mut self, elapsed: Duration) {
         *self = Self {
             known: std::mem::take(&mut self.known),
-            began: Some(elapsed),
+            began: elapsed,
             ..Self::default()
         };
+    }
+
+    /// Takes a session of a former term, whose device may never answer that leader's query.
+    pub(crate) fn inherit(&mut self, session: &Session) {
+        let interests = session.flags.as_ref().and_then(|flags| flags.interests.as_ref());
+        if interests.is_none() && (session.presence.as_ref()).is_some_and(|presence| presence.payload().is_some()) {
+            self.inherited.push_back(session.id);
+        }
     }
 
     pub(super) fn nodes(&mut self, proof: &Proof) -> Option<Nodes> {
@@ -248,16 +259,11 @@ impl<H: Hooks> Router<'_, H> {
                 self.engine.capabilities.ask_others(&proof);
             }
         }
-        let began = self.engine.capabilities.began;
-        if began.is_some_and(|began| io.elapsed.saturating_sub(began) > ANSWER_TIMEOUT) {
-            self.engine.capabilities.began = None;
-            let unanswered = self.engine.sessions.iter().filter(|(_, session)| {
-                let interests = session.flags.as_ref().and_then(|flags| flags.interests.as_ref());
-                let presence = session.presence.as_ref();
-                interests.is_none() && presence.is_some_and(|presence| presence.payload().is_some())
-            });
-            let unanswered = unanswered.map(|(_, session)| session.id);
-            self.engine.capabilities.looked_at_soon.extend(unanswered);
+        let capabilities = &mut self.engine.capabilities;
+        if io.elapsed.saturating_sub(capabilities.began) > ANSWER_TIMEOUT {
+            capabilities
+                .looked_at_soon
+                .extend(std::mem::take(&mut capabilities.inherited));
         }
         self.look_at_capabilities(io);
     }

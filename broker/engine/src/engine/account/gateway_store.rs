@@ -59,13 +59,17 @@ impl Config {
     pub(crate) fn is_gateway(&self, jid: &Jid) -> bool {
         jid.local() == Some(SERVICE_ACCOUNT) && self.domains.first().is_some_and(|first| **first == *jid.domain())
     }
+
+    /// The account of the gateways themselves.
+    pub(crate) fn gateway_account(&self) -> Option<BareJid> {
+        BareJid::new(Some(SERVICE_ACCOUNT), self.domains.first()?).ok()
+    }
 }
 
 impl<H: Hooks> Router<'_, H> {
     /// A restore begins. Gateways can log in again when it is done, and then find the jobs of the backup.
     pub(crate) fn end_gateway_sessions(&mut self, transaction: &mut Transaction, io: &mut Io<'_>) {
-        let domain = self.engine.config.domains.first();
-        if let Some(Ok(account)) = domain.map(|domain| BareJid::new(Some(SERVICE_ACCOUNT), domain))
+        if let Some(account) = self.engine.config.gateway_account()
             && !self.engine.sessions.of_account(account.as_str()).is_empty()
         {
             self.end_all(transaction, &account, StreamError::reset(), "password-changed", io);

@@ -56,7 +56,7 @@ impl Engine {
 
     /// What an account uses; `None` when there is no such account.
     pub(crate) fn uses(&self, account: &BareJid, io: &Io<'_>) -> Option<Uses> {
-        let session = self.sessions.of_account(account.as_str()).first();
+        let session = self.sessions.of_account_if_awake(account.as_str()).first();
         match session.and_then(|index| self.sessions.get(*index)) {
             Some(session) => Some(session.uses),
             None => self.stored_uses(account, io),

@@ -131,15 +131,12 @@ impl<H: Hooks> Router<'_, H> {
             Effect::Safe(replica) => self.engine.tell_safe(replica, io),
             Effect::Peer(to, message) if to == self.engine.id => self.peer_message(to, message, io),
             Effect::Peer(to, message) => self.to_peer(to, message, io),
-            Effect::Forward(to, forward) if to == self.engine.id => self.forwarded(to, forward, io),
+            Effect::Forward(to, forward) if to == self.engine.id => self.forward_arrives(to, forward, io),
             Effect::Forward(to, forward) => self.forward(to, forward, io),
             Effect::Foreign(outgoing) => self.engine.send_foreign_now(*outgoing, io),
             Effect::WelcomeForeign(account, contact) => self.welcome_foreign(&account, &contact.into(), io),
             Effect::PresenceBroadcast(to, broadcast, pending) if to == self.engine.id => {
-                self.broadcast_arrives(to, broadcast, io);
-                if let Some(pending) = pending {
-                    self.engine.broadcast_done(pending, io);
-                }
+                self.broadcast_arrives(to, broadcast, pending, io);
             }
             Effect::PresenceBroadcast(to, broadcast, pending) => self.forward_broadcast(to, broadcast, pending, io),
             Effect::LastItemsRequest(to, request) if to == self.engine.id => {

@@ -101,6 +101,6 @@ impl Engine {
     pub(crate) fn component_connections(&self) -> impl Iterator<Item = usize> {
         let domains = self.config.components.iter().map(|component| component.domain.as_str());
         let here = domains.filter(|domain| self.is_leading() && self.config.shard_of(domain) == self.id);
-        here.map(|domain| self.sessions.of_account(domain).len())
+        here.map(|domain| self.sessions.of_account_if_awake(domain).len())
     }
 }

@@ -5,13 +5,19 @@
 
 use std::time::Duration;
 
-use super::{Feed, HolderRow, State, Task};
-use crate::engine::{Effect, Engine, Io, Transaction};
+use super::{Feed, State, Task};
+use crate::engine::{Effect, Engine, Io};
 use crate::link::EdgeId;
 use crate::link::copies::CopyMessage;
 
 /// How long a holder may confirm nothing before the leader looks for another. It stays if it confirms before one offers.
 const CONFIRM_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// That time doubles so often for holders that are late in a row. Each new holder has to be sent all copies.
+const DOUBLINGS_MAX: u32 = 3;
+
+/// It is short again when no holder has been late for so long.
+const LATENESS_KEPT: Duration = Duration::from_secs(60);
 
 /// How long exposed sessions wait for an offer, and how often a leader without a holder asks again.
 const OFFER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -29,24 +35,18 @@ pub(super) struct Search {
 impl Engine {
     /// Begins to lead, before any message to a session.
     pub(in crate::engine) fn begin_copies(&mut self, io: &mut Io<'_>) {
-        let (row, has_sessions) = (self.copies.row, self.may_copy() && self.sessions.len() > 0);
+        let row = &self.copies.row;
         // The row of a standby is its original's.
-        let is_foreign = row.term() >= self.term;
+        let (is_foreign, tenure) = (row.term() >= self.term, row.tenure);
         let is_own = row.term().term == self.term.term && !is_foreign;
         if is_own && row.holder().is_some_and(|holder| !self.fails_with(holder.node)) {
             // The copies of the last round count until they are replaced.
-            (self.copies.state, self.copies.tenure) = (State::Copying, row.tenure);
-            self.copies.feed.since = io.elapsed;
-        } else if !self.copies.exposed.is_empty() {
-            self.replace_holder(io);
-        } else if has_sessions || row.holder().is_some() || (is_foreign && row.tenure != 0) {
+            (self.copies.state, self.copies.tenure) = (State::Copying, tenure);
+            (self.copies.feed.since, self.copies.claims.has_row) = (io.elapsed, true);
+        } else if is_foreign && tenure != 0 {
             let tenure = self.stamp(io).0;
             let transaction = self.write_holder(tenure, None);
             self.finish(transaction, io);
-        }
-        self.copies.is_taking_over = true;
-        if self.copies.row.tenure != 0 || has_sessions {
-            self.begin_pass(io);
         }
     }
 
@@ -110,13 +110,6 @@ impl Engine {
         self.finish(transaction, io);
     }
 
-    fn write_holder(&mut self, tenure: u64, holder: Option<EdgeId>) -> Transaction {
-        self.copies.row = self.copies.row.next(tenure, holder, self.term);
-        let mut transaction = Transaction::of_shard();
-        transaction.put(HolderRow::key(self.id), &self.copies.row);
-        transaction
-    }
-
     /// The row of a tenure is committed.
     pub(super) fn holder_noted(&mut self, tenure: u64, io: &mut Io<'_>) {
         let copies = &mut self.copies;
@@ -136,6 +129,10 @@ impl Engine {
             }
             self.begin_pass(io);
         }
+        if io.elapsed >= self.copies.lateness.1 + LATENESS_KEPT {
+            self.copies.lateness.0 = 0;
+        }
+        let timeout = CONFIRM_TIMEOUT * (1 << self.copies.lateness.0);
         let (feed, has_exposed) = (&self.copies.feed, !self.copies.exposed.is_empty());
         match (self.copies.state, self.copies.search) {
             (_, Some(search)) if io.elapsed < search.asked_at + OFFER_TIMEOUT => {}
@@ -150,7 +147,8 @@ impl Engine {
                 self.ask_for_holder(next, io);
             }
             (State::Unprotected, Some(search)) if has_exposed => self.ask_for_holder(search.tenure, io),
-            (State::Copying, None) if feed.sent > feed.confirmed && io.elapsed >= feed.since + CONFIRM_TIMEOUT => {
+            (State::Copying, None) if feed.sent > feed.confirmed && io.elapsed >= feed.since + timeout => {
+                self.copies.lateness = (DOUBLINGS_MAX.min(self.copies.lateness.0 + 1), io.elapsed);
                 let tenure = self.stamp(io).0;
                 self.ask_for_holder(tenure, io);
             }

@@ -1,16 +1,19 @@
 //! The holder's side: a follower keeps, for each exposed session of its leader, what the session's edge would attach.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crate::engine::Io;
 use crate::engine::session::{GIVEN_MAX, Repeats};
 use crate::link::copies::{Change, Changed, CopyMessage};
-use crate::link::{Addressee, Attachment, Conn, Delivery, EdgeId, Origin, SessionId, Term, ToReplica};
+use crate::link::{Addressee, Attachment, Conn, Delivery, EdgeId, Knowledge, Origin, SessionId, Term, ToReplica};
 
 /// After so long without changes a holder asks whether its copies are still wanted. No time-out drops them, since the
 /// shard may be without a leader for long.
 const ASK_AFTER: Duration = Duration::from_secs(10);
+
+/// The most earlier tenures whose copies count.
+const EARLIER_MAX: usize = 16;
 
 /// The copies at this replica. Each is as bounded as its session at the leader.
 #[derive(Debug, Default)]
@@ -26,6 +29,11 @@ pub(in crate::engine) struct HeldCopies {
     unconfirmed: Option<EdgeId>,
     heard_at: Duration,
     copies: BTreeMap<(EdgeId, Conn), Box<SessionCopy>>,
+    /// The sessions of those copies. One that has moved may have a copy at its former connection for a while.
+    conns: BTreeSet<(SessionId, EdgeId, Conn)>,
+    /// Earlier tenures for which this replica has offered itself, each with its last term. A new leader reads their copies
+    /// while it makes its own, so they stay until it says that its own are complete.
+    earlier: VecDeque<(u64, Term)>,
 }
 
 #[derive(Debug)]
@@ -34,7 +42,8 @@ struct SessionCopy {
     session: Attachment,
     /// The origins of the deliveries that were released lately.
     given: Option<Box<Repeats>>,
-    /// The round in which it was made.
+    /// The tenure and the round in which it was made.
+    tenure: u64,
     round: u32,
 }
 
@@ -79,13 +88,16 @@ impl HeldCopies {
     pub(super) fn take(&mut self, leader: EdgeId, term: Term, tenure: u64, message: CopyMessage, io: &mut Io<'_>) {
         match message {
             CopyMessage::Wanted if (term, tenure) >= self.offered => {
-                self.offered = (term, tenure);
+                let (former_term, former) = std::mem::replace(&mut self.offered, (term, tenure));
+                if former != tenure && former != self.tenure {
+                    self.note_earlier(former, former_term);
+                }
                 let message = CopyMessage::Offer;
                 io.send_to_replica(Some(leader), term, ToReplica::Copies { tenure, message });
             }
             CopyMessage::Changes { number, changes } if self.is_next(term, tenure, number) => {
                 if tenure != self.tenure {
-                    self.copies.clear();
+                    self.note_earlier(self.tenure, self.term);
                 }
                 (self.tenure, self.term, self.number) = (tenure, term, number);
                 (self.unconfirmed, self.heard_at) = (Some(leader), io.elapsed);
@@ -96,10 +108,16 @@ impl HeldCopies {
         }
     }
 
+    fn note_earlier(&mut self, tenure: u64, term: Term) {
+        self.earlier.push_front((tenure, term));
+        self.earlier.truncate(EARLIER_MAX);
+    }
+
     /// Whether these changes follow without a gap. After a gap nothing is confirmed, and the leader begins another tenure.
     fn is_next(&self, term: Term, tenure: u64, number: u64) -> bool {
         let is_begun = (term, tenure) == (self.term, self.tenure);
-        term >= self.term && self.has_all_of(tenure) && number == if is_begun { self.number + 1 } else { 1 }
+        let is_held = tenure != 0 && (tenure == self.tenure || tenure == self.offered.1);
+        term >= self.term && is_held && number == if is_begun { self.number + 1 } else { 1 }
     }
 
     fn apply(&mut self, Change { edge, conn, what }: Change, elapsed: Duration) {
@@ -108,8 +126,10 @@ impl HeldCopies {
                 let copy = SessionCopy {
                     given: Repeats::of(std::mem::take(&mut session.seen), elapsed),
                     session: *session,
+                    tenure: self.tenure,
                     round: self.term.round,
                 };
+                self.conns.insert((copy.session.session, edge, conn));
                 self.copies.insert((edge, conn), Box::new(copy));
             }
             (Changed::Fanout(fanout), _) => {
@@ -119,7 +139,11 @@ impl HeldCopies {
                     }
                 }
             }
-            (Changed::Gone, _) => drop(self.copies.remove(&(edge, conn))),
+            (Changed::Gone, _) => {
+                if let Some(copy) = self.copies.remove(&(edge, conn)) {
+                    self.conns.remove(&(copy.session.session, edge, conn));
+                }
+            }
             (_, None) => {}
             (Changed::Delivery(delivery), Some(copy)) => copy.deliver(delivery),
             (Changed::Accepted(up_to), Some(copy)) => copy.session.accepted = copy.session.accepted.max(up_to),
@@ -151,8 +175,12 @@ impl HeldCopies {
     /// Drops the copies that the leader of `term` has not made in this tenure.
     pub(super) fn keep_current(&mut self, term: Term, tenure: u64) {
         if term >= self.term {
-            let is_same = tenure == self.tenure;
-            self.copies.retain(|_, copy| is_same && copy.round == term.round);
+            let is_current =
+                |copy: &SessionCopy| tenure == self.tenure && (copy.tenure, copy.round) == (tenure, term.round);
+            for ((edge, conn), copy) in self.copies.extract_if(.., |_, copy| !is_current(copy)) {
+                self.conns.remove(&(copy.session.session, edge, conn));
+            }
+            self.earlier.clear();
         }
     }
 
@@ -165,18 +193,16 @@ impl HeldCopies {
         }
     }
 
-    /// Whether this replica has everything that was confirmed in a tenure, which may be nothing.
-    pub(in crate::engine) fn has_all_of(&self, tenure: u64) -> bool {
-        tenure != 0 && (tenure == self.tenure || tenure == self.offered.1)
-    }
-
-    /// The term of the last changes.
-    pub(in crate::engine) fn term(&self) -> Term {
-        self.term
+    /// How this replica knows the copies of a tenure, if it has everything that was confirmed in it. That may be nothing.
+    pub(in crate::engine) fn knowledge_of(&self, tenure: u64) -> Option<Knowledge> {
+        let latest = [(self.tenure, self.term), (self.offered.1, self.offered.0)];
+        let mut tenures = latest.iter().chain(&self.earlier);
+        let (_, term) = *tenures.find(|(known, _)| tenure != 0 && *known == tenure)?;
+        Some(Knowledge { term, is_copy: true })
     }
 
     fn get(&self, tenure: u64, session: SessionId, edge: EdgeId, conn: Conn) -> Option<&SessionCopy> {
-        let copy = self.copies.get(&(edge, conn)).filter(|_| tenure == self.tenure)?;
+        let copy = self.copies.get(&(edge, conn)).filter(|copy| copy.tenure == tenure)?;
         (copy.session.session == session).then_some(&**copy)
     }
 
@@ -198,9 +224,13 @@ impl HeldCopies {
 
     /// The copies that a tenure has left of these sessions at an edge.
     pub(in crate::engine) fn attachments(&self, tenure: u64, edge: EdgeId, sessions: &[SessionId]) -> Vec<Attachment> {
-        let wanted: HashSet<&SessionId> = sessions.iter().filter(|_| tenure == self.tenure).collect();
-        let copies = self.copies.range((edge, Conn(0))..=(edge, Conn(u64::MAX)));
-        let copies = copies.filter(|(_, copy)| wanted.contains(&copy.session.session));
-        copies.map(|(_, copy)| copy.attachment()).collect()
+        let of = |session: &SessionId| {
+            self.conns
+                .range((*session, edge, Conn(0))..=(*session, edge, Conn(u64::MAX)))
+        };
+        let conns = sessions.iter().flat_map(of);
+        conns
+            .filter_map(|(session, _, conn)| self.attachment(tenure, *session, edge, *conn))
+            .collect()
     }
 }

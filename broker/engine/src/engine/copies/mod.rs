@@ -6,9 +6,10 @@
 //! the copy has all that the device has seen, and an edge's confirmation of a delivery says that the holder has it too.
 //!
 //! [`choosing`] finds and replaces the holder, and names it in a [`row`]. The [`pass`] copies idle sessions in the
-//! background. [`holder`] is the follower's side, and [`former_leader`](super::terms::former_leader) fetches the copies after a failure.
+//! background. A new leader [`claims`] edges one by one. [`holder`] is the follower's side, and [`former_leader`](super::terms::former_leader) fetches the copies after a failure.
 
 mod choosing;
+mod claims;
 mod gate;
 mod holder;
 mod pass;
@@ -41,6 +42,11 @@ pub(super) struct Copies {
     copied: usize,
     /// As it was loaded or last written.
     pub(super) row: HolderRow,
+    /// As it was loaded. It decides which replica knows the sessions of former terms.
+    pub(super) inherited: HolderRow,
+    claims: claims::Claims,
+    /// How often in a row a holder has confirmed too late, and when that last happened.
+    lateness: (u32, Duration),
     state: State,
     /// The tenure whose holder is to have everything before an exposed session sees it; 0 if there is no such holder.
     tenure: u64,
@@ -54,8 +60,6 @@ pub(super) struct Copies {
     /// Whether this step has put a message into one of the queues.
     pub(super) has_held: bool,
     pass: Option<Pass>,
-    /// Whether the endings with which the term has begun are not all carried out.
-    is_taking_over: bool,
     /// Whether the cluster has changed so that other sessions may be exposed.
     pub(super) is_outdated: bool,
 }
@@ -204,6 +208,15 @@ impl Engine {
         }
     }
 
+    /// The same for a session that its edge has attached, and that is about to enter the table.
+    pub(super) fn expose_attached(&mut self, session: &Session, io: &mut Io<'_>) {
+        if session.is_resumable() && self.exposes(session.edge) {
+            self.copies
+                .add(session.id, session.edge, session.conn, session.outbound.last());
+            self.tenure_at(session.edge, io);
+        }
+    }
+
     /// Drops a session's copy once the transaction, which takes its connection away, is committed.
     pub(super) fn forget_copy(&self, transaction: &mut Transaction, index: SessionIndex) {
         if let Some(session) = self.sessions.get(index).filter(|it| self.copies.of(it).is_some()) {
@@ -249,7 +262,7 @@ impl Engine {
         }
         match message {
             _ if !self.is_leading() => {}
-            CopyMessage::Holds if self.copies.pass.is_none() && self.copies.is_steady() => {
+            CopyMessage::Holds if self.copies.pass.is_none() && self.takeover.is_none() && self.copies.is_steady() => {
                 self.tell_followers(Some(from), self.copies.row.tenure, CopyMessage::Current, io);
             }
             CopyMessage::Offer if term == self.term => self.offered(from, tenure, io),

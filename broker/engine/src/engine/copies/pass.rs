@@ -4,7 +4,7 @@
 //! A slice begins when the one before is committed and confirmed. Former leaders and holders keep their state until the end.
 
 use super::{State, Task};
-use crate::engine::{Effect, Engine, Io, Transaction};
+use crate::engine::{Effect, Engine, Io, SessionIndex, Transaction};
 use crate::link::copies::CopyMessage;
 use crate::link::{EdgeId, ToReplica};
 
@@ -32,11 +32,11 @@ impl Engine {
         self.recover_later(io);
     }
 
-    /// The sessions that no edge has attached have been dealt with, so the pass may make their copies obsolete.
+    /// All sessions are in memory, so the pass may make the copies of former terms obsolete.
     pub(in crate::engine) fn copies_taken_over(&mut self, io: &mut Io<'_>) {
-        self.copies.is_taking_over = false;
-        if self.copies.pass.is_some() {
-            self.recover_later(io);
+        self.claim_all(io);
+        if self.copies.row.tenure != 0 || self.copies.state != State::Idle {
+            self.begin_pass(io);
         }
     }
 
@@ -64,16 +64,19 @@ impl Engine {
             self.admit_waiting(io);
             return self.recover_later(io);
         }
-        let pass = self.copies.pass.as_ref().filter(|pass| !pass.has_open_slice);
-        let Some(pass) = pass.filter(|_| !self.copies.is_taking_over) else {
+        let Some(pass) = self.copies.pass.as_ref().filter(|pass| !pass.has_open_slice) else {
             return;
         };
-        let Some(mut number) = pass.next else {
-            return self.end_pass(io);
+        let mut number = match pass.next {
+            Some(number) => number,
+            None if self.takeover.is_some() => return,
+            None => return self.end_pass(io),
         };
         let (end, mut bytes) = (number.saturating_add(self.config.recovery_slice as u32), 0);
         while number < end && bytes < SLICE_BYTES && self.sessions.is_beyond(number) {
-            bytes += self.protect(number, io);
+            let id = self.sessions.numbered(number..number + 1).next().map(|it| it.id);
+            let index = id.and_then(|id| self.sessions.find(id));
+            bytes += index.map_or(0, |index| self.protect(index, io));
             number += 1;
         }
         if let Some(pass) = &mut self.copies.pass {
@@ -84,9 +87,9 @@ impl Engine {
         self.finish(transaction, io);
     }
 
-    /// Gives the session with that number what it lacks to outlive this node. Returns the bytes that this takes.
-    fn protect(&mut self, number: u32, io: &mut Io<'_>) -> usize {
-        let Some(session) = self.sessions.numbered(number..number + 1).find(|it| it.is_attached()) else {
+    /// Gives a session what it lacks to outlive this node. Returns the bytes that this takes.
+    pub(in crate::engine) fn protect(&mut self, index: SessionIndex, io: &mut Io<'_>) -> usize {
+        let Some(session) = self.sessions.get(index).filter(|it| it.is_attached()) else {
             return 0;
         };
         let (id, edge, conn, sent) = (session.id, session.edge, session.conn, session.outbound.last());
@@ -101,10 +104,9 @@ impl Engine {
         match self.copies.state {
             State::Copying if is_resumable => self.copy_whole(edge, conn, io),
             // The pass begins again with the next tenure.
-            State::Seeking if is_resumable => 0,
+            State::Seeking | State::Noting if is_resumable => 0,
             _ => {
-                let index = self.sessions.find(id);
-                let rows = std::iter::from_fn(|| self.keep_delivery(index?, io));
+                let rows = std::iter::from_fn(|| self.keep_delivery(index, io));
                 rows.map(|bytes| ROW_BYTES + bytes).sum()
             }
         }

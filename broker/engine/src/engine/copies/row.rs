@@ -8,8 +8,14 @@ use crate::rows::damaged_row;
 use crate::tables::{OwnSlot, Table, shard_key};
 use heronry_rows::{Key, RowsError};
 
+/// The most rows of earlier terms that a row contains.
+const EARLIER_MAX: usize = 4;
+
 /// The row of [`Table::Holder`]. Exposed sessions are shown nothing in a tenure before its row is committed.
-#[derive(Clone, Copy, PartialEq, prost::Message)]
+///
+/// During a takeover the row contains the one that the term has inherited. That one stays in force for each edge until the
+/// leader has [claimed](Engine::claim_edge) the edge, so the sessions of a dead edge survive a further change of the leader.
+#[derive(Clone, PartialEq, prost::Message)]
 pub(in crate::engine) struct HolderRow {
     /// A stamp of the shard, so later rows have greater ones; 0 if there is no row.
     #[prost(uint64, tag = "1")]
@@ -27,6 +33,26 @@ pub(in crate::engine) struct HolderRow {
     former_term: u64,
     #[prost(uint32, tag = "7")]
     former_round: u32,
+    #[prost(message, optional, boxed, tag = "8")]
+    earlier: Option<Box<HolderRow>>,
+    /// The edges for which `earlier` is void.
+    #[prost(message, repeated, tag = "9")]
+    claimed: Vec<ClaimedEdge>,
+}
+
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+struct ClaimedEdge {
+    #[prost(uint64, tag = "1")]
+    node: u64,
+    #[prost(uint64, tag = "2")]
+    start: u64,
+}
+
+impl From<EdgeId> for ClaimedEdge {
+    fn from(edge: EdgeId) -> Self {
+        let (node, start) = (edge.node.0, edge.start);
+        Self { node, start }
+    }
 }
 
 impl HolderRow {
@@ -35,7 +61,7 @@ impl HolderRow {
     }
 
     /// The row that replaces this one.
-    pub(super) fn next(self, tenure: u64, holder: Option<EdgeId>, Term { term, round }: Term) -> Self {
+    pub(super) fn next(&self, tenure: u64, holder: Option<EdgeId>, Term { term, round }: Term) -> Self {
         Self {
             tenure,
             holder_node: holder.map(|holder| holder.node.0),
@@ -44,6 +70,48 @@ impl HolderRow {
             round,
             former_term: self.term,
             former_round: self.round,
+            earlier: None,
+            claimed: Vec::new(),
+        }
+    }
+
+    /// Keeps the row that a takeover has inherited.
+    pub(super) fn inherit(&mut self, inherited: &Self) {
+        self.earlier = inherited.shortened(EARLIER_MAX);
+    }
+
+    /// Takes the place of a row that has only claimed edges. That has shown exposed sessions nothing, so it does not count.
+    pub(super) fn replace_claim(&mut self, claim: &Self) {
+        (self.former_term, self.former_round) = (claim.former_term, claim.former_round);
+    }
+
+    fn shortened(&self, rows: usize) -> Option<Box<Self>> {
+        let rest = rows.checked_sub(1)?;
+        let earlier = self.earlier.as_ref().and_then(|earlier| earlier.shortened(rest));
+        Some(Box::new(Self {
+            earlier,
+            ..self.clone()
+        }))
+    }
+
+    /// Voids the earlier rows for an edge. Returns whether that changes anything.
+    pub(super) fn claim(&mut self, edge: EdgeId) -> bool {
+        let is_new = self.earlier.is_some() && !self.claimed.contains(&edge.into());
+        self.claimed.extend(is_new.then(|| ClaimedEdge::from(edge)));
+        is_new
+    }
+
+    /// Voids the earlier rows for all edges. Returns whether there were any.
+    pub(super) fn claim_all(&mut self) -> bool {
+        self.claimed.clear();
+        self.earlier.take().is_some()
+    }
+
+    /// The row that is in force for the sessions of an edge.
+    pub(in crate::engine) fn of(&self, edge: EdgeId) -> &Self {
+        match &self.earlier {
+            Some(earlier) if !self.claimed.contains(&edge.into()) => earlier.of(edge),
+            _ => self,
         }
     }
 
@@ -80,6 +148,7 @@ impl Engine {
     pub(in crate::engine) fn load_holder(&mut self, io: &Io<'_>) -> Result<(), RowsError> {
         let key = HolderRow::key(self.id);
         self.copies.row = HolderRow::decode(io.rows.row(&key)?.unwrap_or_default()).map_err(|_| damaged_row(&key))?;
+        self.copies.inherited = self.copies.row.clone();
         Ok(())
     }
 }

@@ -309,7 +309,7 @@ impl<H: Hooks> Router<'_, H> {
     fn hand_over(&mut self, to: ShardId, number: u64, effect: Durable, io: &mut Io<'_>) {
         let done = self.engine.peers.known.get(&to).map_or(0, |peer| peer.outbox.done);
         if to == self.engine.id {
-            self.durable_arrives(to, number, done, effect, io);
+            self.peer_message(to, ToPeer::Durable { number, done, effect }, io);
         } else {
             self.to_peer(to, ToPeer::Durable { number, done, effect }, io);
         }

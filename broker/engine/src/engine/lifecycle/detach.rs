@@ -93,12 +93,9 @@ impl<H: Hooks> Router<'_, H> {
 
     /// Gives up a session that no edge has attached to this term and whose progress is unknown.
     pub(crate) fn give_up_session(&mut self, index: SessionIndex, io: &mut Io<'_>) {
-        let Some(session) = self.engine.sessions.get_mut(index) else {
+        let Some(session) = self.engine.sessions.get(index) else {
             return;
         };
-        if let Some(drain) = &mut session.drain {
-            drain.detached_until = None;
-        }
         if session.is_resumable() && self.engine.alone {
             return self.lose(index, io);
         }
@@ -243,9 +240,6 @@ impl Engine {
         heir: Heir,
         io: &mut Io<'_>,
     ) {
-        if self.sessions.is(index, Session::is_unattached) {
-            self.restore_carried_over(index);
-        }
         if self.sessions.get(index).is_some_and(Session::is_domain) {
             return self.end_domain(transaction, index, reason, io);
         }
@@ -260,6 +254,7 @@ impl Engine {
         let Some(mut session) = self.sessions.remove(index) else {
             return;
         };
+        self.note_ended(session.id);
         self.accepted.retain(|other| *other != index);
         let account = session.full.bare();
         transaction.delete(session_key(&account, session.id));
@@ -313,6 +308,7 @@ impl Engine {
         let Some(mut session) = self.sessions.remove(index) else {
             return;
         };
+        self.note_ended(session.id);
         self.accepted.retain(|other| *other != index);
         let domain = session.full.bare();
         transaction.delete(session_key(&domain, session.id));

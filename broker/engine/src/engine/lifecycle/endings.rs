@@ -13,12 +13,12 @@ use std::sync::Arc;
 use crate::engine::ServiceTask;
 use crate::engine::account::registration::by_owner::OwnersChange;
 use crate::engine::hooks::{Cause, Clients};
-use crate::engine::session::{Receipt, Session};
+use crate::engine::session::Receipt;
 use crate::engine::{Administer, BatchNo, Effect, Engine, Hooks, Io, Output, Router, Service, Transaction};
 use crate::link::mqtt::{Action, Request};
 use crate::link::{Conn, EdgeId, Forward, SessionId};
 use crate::rows::Counted;
-use heronry_xmpp::jid::{BareJid, Jid};
+use heronry_xmpp::jid::BareJid;
 
 /// Rows read, rows written and messages sent in one slice; its last ending may go beyond.
 const SLICE: usize = 512;
@@ -34,7 +34,7 @@ pub enum Subject {
     Account(Arc<str>),
     /// What a former leader keeps of the sessions.
     FormerLeader(EdgeId),
-    /// What this replica has carried over into the term, or the round of an edge.
+    /// The round of an edge.
     Term,
 }
 
@@ -45,12 +45,6 @@ pub enum Ending {
     Detach(Box<Detach>),
     /// The edge of this connection of the session has died.
     EdgeLost(SessionId, EdgeId, Conn),
-    /// No edge has attached the session to this term.
-    Unattached(SessionId),
-    /// A former leader has attached the session in place of its edge.
-    Adopted(SessionId),
-    /// The sessions that no edge has attached have ended.
-    TakenOver,
     /// The former connections of an edge that is back have ended.
     Returned(EdgeId),
     /// That former leader is not needed any more.
@@ -115,6 +109,15 @@ impl Endings {
     }
 }
 
+/// The rows that these outputs write, and the messages that they send.
+pub(crate) fn work_of(outputs: &[Output]) -> usize {
+    let sizes = outputs.iter().map(|output| match output {
+        Output::Propose { batch, .. } => batch.writes.len(),
+        _ => 1,
+    });
+    sizes.sum()
+}
+
 impl<H: Hooks> Router<'_, H> {
     /// Queues endings and carries out as many as the slice allows.
     pub(crate) fn end_in_slices(&mut self, endings: impl IntoIterator<Item = (Subject, Ending)>, io: &mut Io<'_>) {
@@ -163,24 +166,6 @@ impl<H: Hooks> Router<'_, H> {
         self.clients().request(edge, conn, *request, io);
     }
 
-    /// A stanza arrives. It may repeat a delivery to a session that no edge has attached, which only the end of that session notes.
-    pub(crate) fn end_before_stanza(&mut self, to: &Jid, io: &mut Io<'_>) {
-        if !self.engine.has_endings() {
-            return;
-        }
-        let sessions = &self.engine.sessions;
-        // A component has the addresses of its domain.
-        let indexes = [to.bare_str(), to.domain()]
-            .into_iter()
-            .flat_map(|it| sessions.of_account(it));
-        let unattached = indexes.filter_map(|index| sessions.get(*index).filter(|it| it.is_unattached()));
-        for id in Vec::from_iter(unattached.map(|session| session.id)) {
-            if self.engine.carried_over.has_under_way(id) {
-                self.end_now(&Subject::Session(id), io);
-            }
-        }
-    }
-
     /// Batches have been committed: the next slice may begin.
     pub(crate) fn endings_committed(&mut self, io: &mut Io<'_>) {
         if self.engine.pipeline.is_committed(self.engine.endings.batch)
@@ -213,11 +198,7 @@ impl<H: Hooks> Router<'_, H> {
                 None => return self.release_endings(),
             }
             self.perform_ready(&mut counted);
-            let sizes = io.out[outputs..].iter().map(|output| match output {
-                Output::Propose { batch, .. } => batch.writes.len(),
-                _ => 1,
-            });
-            self.engine.endings.work += 1 + rows.read() + sizes.sum::<usize>();
+            self.engine.endings.work += 1 + rows.read() + work_of(&io.out[outputs..]);
             self.engine.endings.batch = self.engine.pipeline.waits_for(None);
         }
         if self.engine.endings.is_full() {
@@ -240,24 +221,6 @@ impl<H: Hooks> Router<'_, H> {
                 if let Some(index) = self.engine.sessions.at(session, edge, conn) {
                     self.socket_lost(index, io);
                 }
-            }
-            Ending::Unattached(session) => {
-                if let Some(index) = self.engine.sessions.find(session) {
-                    self.give_up_session(index, io);
-                }
-            }
-            Ending::Adopted(session) => {
-                let sessions = &self.engine.sessions;
-                if let Some(index) = sessions
-                    .find(session)
-                    .filter(|it| sessions.is(*it, Session::is_attached))
-                {
-                    self.detach_adopted(index, Some(crate::devices::Cause::EdgeLost), io);
-                }
-            }
-            Ending::TakenOver => {
-                self.keep_until_committed();
-                self.engine.copies_taken_over(io);
             }
             Ending::Returned(edge) => self.ask_returned(edge, io),
             Ending::Safe(former) => {

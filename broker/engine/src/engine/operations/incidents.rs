@@ -24,7 +24,8 @@ impl Engine {
             Incident::new(kind, cause).with_detail(&format!("{what} {end}{separator}{why}"))
         };
         // An account with a session needs no row to be read, which a routine step must not do.
-        let exists = !self.sessions.of_account(to.bare_str()).is_empty() || self.account_exists(&to.to_bare(), io);
+        let exists =
+            !self.sessions.of_account_if_awake(to.bare_str()).is_empty() || self.account_exists(&to.to_bare(), io);
         if exists {
             let loss = incident(IncidentKind::Loss, cause, format!("from {}", from.bare_str()), why);
             io.report(loss.of(to.as_str()).sent_by(from.bare_str()));

@@ -263,11 +263,6 @@ impl Session {
         }
     }
 
-    /// Whether no edge has attached it to this term, and its ending waits. It counts as detached meanwhile.
-    pub(crate) fn is_unattached(&self) -> bool {
-        self.detached_until() == Some(u64::MAX)
-    }
-
     /// When the session ends unless it is resumed, while detached.
     pub(crate) fn detached_until(&self) -> Option<u64> {
         self.drain.as_ref().and_then(|drain| drain.detached_until)

@@ -26,6 +26,8 @@ pub struct Sessions {
     /// Accounts with more, oldest first.
     by_shared_account: HashMap<Box<str>, Vec<SessionIndex>>,
     hasher: DefaultHashBuilder,
+    /// A bit for each index, which is set while that session may have deliveries of single stanzas in flight.
+    busy: Vec<u64>,
     /// When detached sessions end.
     until: BTreeSet<(u64, SessionIndex)>,
     /// Sessions that remember their confirmed deliveries, each with the time of its next expiry check.
@@ -83,6 +85,25 @@ impl Sessions {
         // A slab never holds more than u32::MAX sessions: see `insert`.
         let slab = self.slab.iter().enumerate();
         slab.filter_map(|(n, session)| Some((SessionIndex(n as u32), session.as_deref()?)))
+    }
+
+    /// The sessions that may have a stanza of a device in flight, in the order of their indexes.
+    pub(crate) fn busy(&self) -> impl Iterator<Item = (SessionIndex, &Session)> {
+        let words = (0u32..).zip(&self.busy).filter(|(_, word)| **word != 0);
+        let indexes = words.flat_map(|(at, word)| {
+            let bits = (0..u64::BITS).filter(move |bit| (word >> bit) & 1 == 1);
+            bits.map(move |bit| SessionIndex(at * u64::BITS + bit))
+        });
+        indexes.filter_map(|index| Some((index, self.slab.get(index.0 as usize)?.as_deref()?)))
+    }
+
+    /// Notes whether a session has deliveries in flight.
+    #[inline]
+    pub(crate) fn set_busy(&mut self, SessionIndex(index): SessionIndex, is_busy: bool) {
+        if let Some(word) = self.busy.get_mut((index / u64::BITS) as usize) {
+            let bit = index % u64::BITS;
+            *word = (*word & !(1 << bit)) | (u64::from(is_busy) << bit);
+        }
     }
 
     /// The sessions whose slab indexes are in this range ([`is_beyond`](Self::is_beyond) finds the end).
@@ -151,8 +172,20 @@ impl Sessions {
         (session.edge == edge && session.conn == conn && session.is_attached()).then_some(index)
     }
 
-    /// The sessions of an account, oldest first.
+    /// The sessions of an account, oldest first. The account has to be [awake](crate::engine::Engine::wake_account), which the
+    /// test kit checks in every step.
+    #[inline]
     pub fn of_account(&self, bare: &str) -> &[SessionIndex] {
+        let indexes = self.of_account_if_awake(bare);
+        #[cfg(feature = "testkit")]
+        if let Some(touched) = self.touched.as_ref().filter(|_| indexes.is_empty()) {
+            touched.note_missed(bare);
+        }
+        indexes
+    }
+
+    /// The same for any account. One that sleeps seems to have no session.
+    pub fn of_account_if_awake(&self, bare: &str) -> &[SessionIndex] {
         match self.look_up(&self.by_account, bare, |session| session.full.bare_str() == bare) {
             Some(index) => std::slice::from_ref(index),
             None => self.by_shared_account.get(bare).map_or(&[], Vec::as_slice),
@@ -161,7 +194,7 @@ impl Sessions {
 
     /// Replaces the list of an account's sessions.
     fn set_account(&mut self, bare: &str, indexes: Vec<SessionIndex>) {
-        match *self.of_account(bare) {
+        match *self.of_account_if_awake(bare) {
             [] => {}
             [only] => self.entry(bare, only).remove(&mut self.by_account),
             _ => drop(self.by_shared_account.remove(bare)),
@@ -226,7 +259,7 @@ impl Sessions {
         if session.given.is_some() {
             self.remembering.push_back((elapsed + LOOK_AT_GIVEN, session.id));
         }
-        let (id, full) = (session.id, session.full.clone());
+        let (id, full, is_busy) = (session.id, session.full.clone(), session.outbound.bytes() > 0);
         self.tally.count_session(full.as_str(), true, 1);
         let index = self.free.pop().unwrap_or_else(|| {
             self.slab.push(None);
@@ -235,12 +268,14 @@ impl Sessions {
         if let Some(free) = self.slab.get_mut(index.0 as usize) {
             *free = Some(Box::new(session));
         }
+        self.busy.resize(self.slab.len().div_ceil(u64::BITS as usize), 0);
+        self.set_busy(index, is_busy);
         if let Some(former) = self.find(id) {
             self.entry(id, former).remove(&mut self.by_id);
         }
         self.entry(id, index).insert(&mut self.by_id);
-        let mut indexes = self.of_account(full.bare_str()).to_vec();
-        // A new leader inserts attached sessions first, whatever their age.
+        let mut indexes = self.of_account_if_awake(full.bare_str()).to_vec();
+        // A session that is adopted is inserted again.
         let is_younger = |other: &SessionIndex| self.get(*other).is_some_and(|other| other.id > id);
         let position = indexes.iter().position(is_younger).unwrap_or(indexes.len());
         indexes.insert(position, index);

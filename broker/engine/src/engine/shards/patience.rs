@@ -59,7 +59,7 @@ impl<H: Hooks> Router<'_, H> {
         patience
             .heard_at
             .take_if(|at| io.elapsed.saturating_sub(*at) > limits.forward_timeout_max());
-        if matches!(self.engine.role, Role::Loading | Role::CatchingUp(_))
+        if matches!(self.engine.role, Role::Loading | Role::CatchingUp)
             && io.elapsed.saturating_sub(patience.said_at) >= limits.forward_timeout / NOTICES_PER_TIMEOUT
         {
             self.ask_for_patience(io);

@@ -99,7 +99,7 @@ impl Engine {
         self.await_unread_attachments(now);
     }
 
-    fn notice_interval(&self) -> Duration {
+    pub(crate) fn notice_interval(&self) -> Duration {
         self.config.limits.forward_timeout / NOTICES_PER_TIMEOUT
     }
 
@@ -130,7 +130,7 @@ impl<H: Hooks> Router<'_, H> {
                 engine.progress.moved_at = None;
                 false
             }
-            Role::Loading | Role::CatchingUp(_) => true,
+            Role::Loading | Role::CatchingUp => true,
             Role::Leading => engine.watch_commits(now),
         };
         let kept = REMEMBER.max(engine.config.limits.forward_timeout_max() + timeout);

@@ -77,11 +77,12 @@ impl Engine {
         let index = self.mqtt_index(io.rows);
         let names = index.names(Kind::Session, account, "").take(CLIENTS_MAX);
         let clients = Vec::from_iter(names.filter_map(|name| Some((index.session(&name)?.grant, name))));
-        let sessions = self.sessions.of_account(account).iter();
+        let sessions = self.sessions.of_account_if_awake(account).iter();
         let of_others = sessions
             .filter_map(|index| self.sessions.get(*index))
             .map(|session| (session.full.as_str(), session.identity.grant()))
             .chain(clients.iter().map(|(grant, name)| (&**name, grant.as_deref())))
+            .chain(self.waiting_logins(account).map(|(full, grant)| (full.as_str(), grant)))
             .filter(|(address, _)| *address != others.besides)
             .map(|(_, grant)| grant.map_or(&[][..], |grant| &grant.identity.roles));
         let is_fleet = others.clients.is_fleet(account) || clients.len() == CLIENTS_MAX;

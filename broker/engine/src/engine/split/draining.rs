@@ -97,7 +97,7 @@ impl Engine {
             return false;
         };
         let from = drain.next_session.take();
-        let sessions = self.sessions.iter().skip_while(|(index, _)| Some(*index) < from);
+        let sessions = self.sessions.busy().skip_while(|(index, _)| Some(*index) < from);
         let sessions = sessions.filter(|(_, session)| session.outbound.unreleased().any(Queued::is_safe_without_row));
         let indexes: Vec<_> = sessions.map(|(index, _)| index).take(KEPT.0 + 1).collect();
         let (mut kept, mut bytes) = (0, 0);

@@ -153,6 +153,14 @@ impl Engine {
         Ok(())
     }
 
+    /// A shard is not ready for a drain before all its accounts are awake.
+    fn split_phase(&self) -> Phase {
+        match self.split.phase() {
+            Phase::Ready if self.takeover.is_some() => Phase::Copying,
+            phase => phase,
+        }
+    }
+
     /// The write after which the ids of sessions are higher than those of so many more terms.
     pub(super) fn skip_terms(&mut self, terms: u64) -> Write {
         self.split.row.terms_before += terms;
@@ -192,7 +200,7 @@ impl<H: Hooks> Router<'_, H> {
         if !engine.split.is_ending && step.attempt.saturating_add(1) >= engine.split.row.attempts {
             self.take_split_step(step, io);
         }
-        let phase = self.engine.split.phase();
+        let phase = self.engine.split_phase();
         let backlog = match phase {
             Phase::Draining => self.drain_all(io),
             Phase::Sealed => 0,
@@ -214,11 +222,11 @@ impl<H: Hooks> Router<'_, H> {
 
     /// Takes a step of the latest attempt or of a new one, if it fits the phase.
     fn take_split_step(&mut self, step: Step, io: &mut Io<'_>) {
-        let split = &mut self.engine.split;
+        let (phase, split) = (self.engine.split_phase(), &mut self.engine.split);
         let is_target = split.row.target == u32::from(step.shards);
         let is_new = step.attempt >= split.row.attempts;
         let next_attempt = step.attempt.saturating_add(1);
-        match (step.action, split.phase()) {
+        match (step.action, phase) {
             (Action::Prepare, Phase::Whole | Phase::Copying | Phase::Ready) if is_new && !is_target => {
                 self.engine.prepare_split(step.shards, io);
             }

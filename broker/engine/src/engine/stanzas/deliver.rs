@@ -234,6 +234,7 @@ impl Engine {
         };
         let (conn, delivery) = (session.conn, session.outbound.push(permit, item, row, receipt));
         transaction.to_edge(session.edge, ToEdge::Deliver { conn, delivery });
+        self.sessions.set_busy(permit.account(), true);
     }
 
     fn deliver_from_row(&mut self, transaction: &mut Transaction, permit: &SessionPermit<'_>, mut item: Item) {
@@ -406,11 +407,13 @@ impl<H: Hooks> Router<'_, H> {
         let done = session.outbound.release(released);
         let (id, account) = (session.id, session.full.bare());
         let more = session.drain.as_ref().is_some_and(|drain| !drain.reading);
+        let (has_backlog, is_busy) = (session.drain.is_some(), session.outbound.oldest().is_some());
+        self.engine.sessions.set_busy(index, is_busy);
         if !done.is_empty() || !voided.is_empty() {
             self.engine.record_progress(index, voided, io);
         }
-        if !self.engine.alone || !self.engine.backlogs.is_empty() {
-            // On a single node sender and recipient fail together. There only a backlog that has not started may repeat them.
+        if !self.engine.alone || (has_backlog && (self.engine.takeover.is_some() || !self.engine.backlogs.is_empty())) {
+            // On a single node sender and recipient fail together. There only an inherited backlog may repeat them.
             let given = done.iter().map(|queued| queued.delivery.origin);
             self.engine.sessions.note_given(index, given, io.elapsed);
         }

@@ -260,14 +260,19 @@ fn next_stage(session: &mut Session) -> Next {
 impl Engine {
     /// Pauses the draining queues while inherited notifications are replayed.
     pub fn pause_queues(&mut self) {
-        let sessions = self.sessions.iter().map(|(_, session)| session);
-        let draining = sessions.filter(|session| session.is_attached() && session.drain.is_some());
-        self.paused = draining.map(|session| session.id).collect();
+        self.paused = Some(Default::default());
+    }
+
+    /// Pauses the queue of a session that has just been taken up, if that replay is under way.
+    pub(crate) fn pause_inherited_queue(&mut self, index: SessionIndex) {
+        if let Some((paused, session)) = self.paused.as_mut().zip(self.sessions.get(index)) {
+            paused.extend(session.drain.as_ref().map(|_| session.id));
+        }
     }
 
     /// Whether a session's queue may still get rows at its front.
     pub fn is_queue_paused(&self, session: SessionId) -> bool {
-        self.paused.contains(&session)
+        self.paused.as_ref().is_some_and(|paused| paused.contains(&session))
     }
 
     /// Ends the replay of inherited notifications. The queues resume when it is committed.
@@ -279,8 +284,6 @@ impl Engine {
 
     /// Resumes the paused queues after the replay is committed.
     pub(crate) fn resume_queues(&mut self) {
-        let paused = std::mem::take(&mut self.paused);
-        self.backlogs
-            .extend(paused.into_iter().map(|id| (id, Effect::Read(id))));
+        self.backlogs.extend(self.paused.take().into_iter().flatten());
     }
 }

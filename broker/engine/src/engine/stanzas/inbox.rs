@@ -43,7 +43,6 @@ impl<H: Hooks> Router<'_, H> {
             return self.perform_ready(io);
         }
         let Some(to) = forward.stanza.to.clone() else { return };
-        self.end_before_stanza(&to, io);
         if DeviceRequest::is_asked_by(&forward.stanza, &self.engine.config) {
             self.answer_about_request(receipt, forward, io);
             return self.perform_ready(io);

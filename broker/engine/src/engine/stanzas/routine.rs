@@ -60,7 +60,7 @@ impl Engine {
     /// See `Shard::flush_may_read`.
     #[inline]
     pub fn flush_may_read(&self) -> bool {
-        self.peers.unreported.contains_key(&self.id) || self.split.is_draining()
+        self.peers.unreported.contains_key(&self.id) || self.split.is_draining() || self.takeover.is_some()
     }
 
     fn is_routine_to_send<H: Hooks>(&self, hooks: &H, sender: &Session, stanza: &Stanza) -> bool {

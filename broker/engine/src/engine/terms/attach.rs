@@ -1,336 +1,370 @@
-//! Session attachment at the beginning of a term (docs/reference/design.md §4.5). Session rows name the edges that held sessions;
-//! each of them attaches the sessions that it still holds or counts as dead. Nothing is evaluated until then, so no
-//! connected device is reported as gone.
+//! The edges at the beginning of a term (docs/reference/design.md §4.5): attachments, pulls, and the roll call.
 //!
-//! An MQTT session is whole in its rows, and its messages wait in its queue. So the shard leads without an edge that nobody
-//! hears and that has held only MQTT clients, and ends their connections when that edge's time is over.
+//! Busy connections attach by themselves. The shard *pulls* an idle one when its account [wakes](super::waking). An edge that
+//! owes an answer for too long is given up, and [other replicas](super::former_leader) stand in for it. After the pass, the
+//! *roll call* has all remaining connections speak, so that those which only one side knows are closed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::former_leader::FormerLeaders;
-use super::loading::{Found, Loaded};
+use super::waiting::Work;
+use super::waking::{Found, State};
 use crate::engine::hooks::ClientIndex;
 use crate::engine::lifecycle::endings::Subject;
 use crate::engine::lifecycle::sweeps::Lost;
-use crate::engine::session::{Drain, Session};
-use crate::engine::{Effect, Engine, Hooks, Io, Output, Role, Router, SessionIndex};
-use crate::link::{Attachment, Conn, Delivery, EdgeId, SessionId, ToEdge, ToReplica, ToShard};
-use heronry_xmpp::jid::{BareJid, FullJid};
+use crate::engine::{Engine, Hooks, Io, Limits, Output, Router};
+use crate::link::{Attachment, Call, Conn, EdgeId, Lazy, SessionId, Term, ToEdge};
 use heronry_xmpp::stream::StreamError;
 
-/// The state of a shard while its edges attach.
-#[derive(Debug)]
-pub(crate) struct CatchingUp {
-    /// Edges that session rows name and that have not attached yet.
-    waiting: Awaited,
-    /// The edges that only rows of MQTT name, and none of a consumer's member.
-    of_clients: BTreeSet<EdgeId>,
-    /// The rows, until an attachment is found for them.
-    pub(crate) rows: BTreeMap<SessionId, Box<Found>>,
-    /// Attached sessions that take the stored messages of their account.
-    pub(crate) with_stored: Vec<(SessionId, SessionIndex)>,
-    /// Ended sessions whose unavailable presence may not have reached all recipients.
-    pub(crate) unavailables: Vec<(BareJid, SessionId)>,
-    /// Connections that will repeat their bind or resume request.
-    pub(crate) asking: BTreeSet<(EdgeId, Conn)>,
-    /// Deliveries that edges hold for sessions that have ended.
-    pub(crate) left: Vec<(FullJid, Vec<Delivery>)>,
-    /// Former leaders that have reported their deliveries in flight. They keep these until they receive
-    /// [`ToReplica::Safe`].
-    pub(crate) former: Vec<EdgeId>,
-    /// Their attachments for sessions that no edge attaches.
-    pub(crate) former_leaders: FormerLeaders,
-    /// Sessions that had been lost to an earlier term, and whose edge is back.
-    pub(crate) regained: Vec<SessionIndex>,
-    /// Edges that have died since they were last heard.
-    pub(crate) dead: BTreeSet<EdgeId>,
-    /// Once the shard takes over: the attachments that have come since, which it takes when it leads.
-    pub(crate) late: Option<Vec<(EdgeId, ToShard)>>,
-}
+/// Connections in one pull, and those that speak for one credit of the roll call.
+const CONNECTIONS: usize = 256;
 
-/// Edges that have not attached.
+/// The edges that rows name or that have answered in this term.
 #[derive(Debug, Default)]
-pub(crate) struct Awaited {
-    pub(crate) edges: BTreeSet<EdgeId>,
-    /// When they count as dead.
+pub(crate) struct Edges {
+    /// What the `Lead` of this term has said.
+    pub(crate) lazy: Lazy,
+    known: BTreeMap<EdgeId, Edge>,
+}
+
+#[derive(Debug, Default)]
+struct Edge {
+    /// Whether anything has come from it.
+    is_heard: bool,
+    /// Whether its busy connections have attached.
+    has_answered: bool,
+    /// Whether all its connections have.
+    is_complete: bool,
+    /// Whether it is dead or silent. It is not pulled before it speaks again.
+    is_given_up: bool,
+    /// Whether the shard has yet to end its connections, because it has died or has never answered.
+    is_to_be_buried: bool,
+    /// Whether the caller has been asked if it is dead.
+    is_awaited: bool,
+    /// Whether its MQTT connections of former terms have been dealt with.
+    is_swept: bool,
+    /// Whether it has a credit of the roll call.
+    has_credit: bool,
+    /// The sessions whose attachment is awaited, and their connections that it has not been asked for yet.
+    pulled: BTreeMap<Conn, SessionId>,
+    unsent: Vec<Conn>,
+    /// The connections that will repeat their request for a session.
+    asking: BTreeSet<Conn>,
+    /// Since when it has owed an answer and sent nothing.
+    since: Duration,
+    /// When it is given up. Signs of life move this, up to `forward_timeout` after `since`.
     deadline: Duration,
-    /// The latest time to which live edges can extend the deadline.
-    deadline_max: Duration,
-    /// The connections in the parts of their attachments that have come since the shard leads.
-    named: BTreeSet<(EdgeId, Conn)>,
 }
 
-impl Awaited {
-    /// Stops waiting for an edge.
-    pub(crate) fn remove(&mut self, edge: EdgeId) {
-        self.edges.remove(&edge);
+impl Edge {
+    fn owes_answer(&self) -> bool {
+        !self.is_given_up && (!self.has_answered || !self.pulled.is_empty())
     }
 
-    /// Stops waiting once the deadline has passed, and returns the edges that count as dead from now on.
-    pub(crate) fn take_late(&mut self, elapsed: Duration) -> BTreeSet<EdgeId> {
-        match elapsed >= self.deadline {
-            true => std::mem::take(&mut self.edges),
-            false => BTreeSet::new(),
-        }
-    }
-
-    /// Lets living edges extend the deadline up to that time.
-    fn allow_until(&mut self, until: Duration) {
-        self.deadline_max = self.deadline_max.max(until);
-    }
-
-    fn extend_if(&mut self, lives: impl Fn(EdgeId) -> bool, until: Duration) {
-        if self.edges.iter().copied().any(lives) {
-            self.deadline = self.deadline.max(until.min(self.deadline_max));
-        }
+    fn renew(&mut self, now: Duration, limits: &Limits) {
+        (self.since, self.deadline) = (now, now + limits.attach_timeout);
     }
 }
 
-impl CatchingUp {
-    /// Stops waiting for edges if their time is over.
-    pub(crate) fn give_up_if_late(&mut self, elapsed: Duration) {
-        self.waiting.take_late(elapsed);
+impl Edges {
+    fn entry(&mut self, id: EdgeId, now: Duration, limits: &Limits) -> &mut Edge {
+        self.known.entry(id).or_insert_with(|| {
+            let mut edge = Edge::default();
+            edge.renew(now, limits);
+            edge
+        })
     }
 
-    /// Notes a former leader that has reported all of its deliveries in flight.
-    pub(crate) fn reported_by(&mut self, former: EdgeId) {
-        self.former.push(former);
+    /// Has a session's edge attach it. Returns the state of the session so far.
+    pub(super) fn pull(&mut self, found: &Found, now: Duration, limits: &Limits) -> State {
+        let edge = self.entry(found.edge(), now, limits);
+        if edge.asking.contains(&found.conn()) {
+            return State::Asking;
+        }
+        if edge.is_given_up || edge.is_complete {
+            return State::Missing;
+        }
+        if !edge.owes_answer() {
+            edge.renew(now, limits);
+        }
+        edge.pulled.insert(found.conn(), found.id);
+        edge.unsent.push(found.conn());
+        State::Pulled
     }
 
-    /// Stops waiting for an edge. What it has attached ends when the shard leads.
-    pub(crate) fn edge_died(&mut self, edge: EdgeId) {
-        self.dead.insert(edge);
-        self.former_leaders.died(edge);
-        self.waiting.remove(edge);
+    /// Sends the pulls of this run of messages, and has the caller look for the edges that have become known.
+    pub(super) fn send_pulls(&mut self, term: Term, io: &mut Io<'_>) {
+        let mut awaited = Vec::new();
+        for (id, edge) in &mut self.known {
+            let mut unsent = std::mem::take(&mut edge.unsent);
+            unsent.retain(|conn| self.lazy.xmpp && edge.pulled.contains_key(conn));
+            for part in unsent.chunks(CONNECTIONS) {
+                io.send_to_edge(*id, term, ToEdge::Pull(part.to_vec()));
+            }
+            awaited.extend((!std::mem::replace(&mut edge.is_awaited, true)).then_some(*id));
+        }
+        if !awaited.is_empty() {
+            io.out.push(Output::Await(awaited));
+        }
     }
 }
 
 impl<H: Hooks> Router<'_, H> {
-    /// Asks the edges to attach, once the sessions are loaded.
-    pub(crate) fn await_attachments(&mut self, loaded: Loaded, io: &mut Io<'_>) {
-        let (
-            Loaded {
-                rows,
-                edges,
-                unavailables,
-            },
-            term,
-        ) = (loaded, self.engine.term);
-        let of_sessions = &edges | &BTreeSet::from_iter(self.hooks.client_index().edges_of_members());
-        let of_clients = &BTreeSet::from_iter(self.hooks.client_index().edges()) - &of_sessions;
-        let waiting = &of_sessions | &of_clients;
-        let awaited = |edges| Awaited {
-            edges,
-            deadline: io.elapsed + self.engine.config.limits.attach_timeout,
-            deadline_max: io.elapsed + self.engine.config.limits.forward_timeout,
-            named: BTreeSet::new(),
-        };
-        let (awaited, unheard) = (awaited(waiting.clone()), awaited(BTreeSet::new()));
-        self.engine.unheard = unheard;
-        self.engine.sessions_bound = 0;
-        self.engine.role = Role::CatchingUp(Box::new(CatchingUp {
-            waiting: awaited,
-            of_clients,
-            rows,
-            with_stored: Vec::new(),
-            unavailables,
-            asking: BTreeSet::new(),
-            left: Vec::new(),
-            former: Vec::new(),
-            former_leaders: FormerLeaders::at(io.elapsed),
-            regained: Vec::new(),
-            dead: BTreeSet::new(),
-            late: None,
-        }));
-        let shards = self.engine.config.map.after_split();
-        let message = ToEdge::Lead {
-            shards,
-            lazy: crate::link::Lazy::NONE,
-        };
+    /// Tells all edges of the term, and awaits those that hold MQTT clients.
+    pub(super) fn call_edges(&mut self, io: &mut Io<'_>) {
+        let engine = &mut *self.engine;
+        let (shards, lazy) = (engine.config.map.after_split(), engine.lazy());
+        engine.edges.lazy = lazy;
+        let (term, message) = (engine.term, ToEdge::Lead { shards, lazy });
         io.out.push(Output::AllEdges { term, message });
-        if self.engine.feature_level >= crate::levels::SUCCESSION {
-            io.send_to_replica(None, term, ToReplica::NewLeader);
+        for edge in self.hooks.client_index().edges() {
+            engine.edges.entry(edge, io.elapsed, &engine.config.limits);
         }
-        if !waiting.is_empty() {
-            io.out.push(Output::Await(waiting.into_iter().collect()));
-        }
-        self.try_to_lead(io);
     }
 
-    /// Takes the sessions that an edge holds.
+    /// Takes a part of the connections of an edge; `last` says that none is left.
     pub(crate) fn attach(
         &mut self,
-        edge: EdgeId,
-        sessions: Vec<Attachment>,
-        asking: Vec<Conn>,
+        id: EdgeId,
+        (sessions, asking): (Vec<Attachment>, Vec<Conn>),
         last: bool,
         io: &mut Io<'_>,
     ) {
-        let is_exposed = self.engine.exposes(edge);
-        let Role::CatchingUp(catching_up) = &mut self.engine.role else {
-            return;
-        };
-        catching_up.dead.remove(&edge);
-        if let Some(late) = &mut catching_up.late {
-            return late.push((edge, ToShard::Attach { sessions, asking, last }));
+        let is_taking_over = self.engine.takeover.is_some();
+        let edge = self.engine.hear_edge(id, io.elapsed);
+        let pulled = Vec::from_iter(asking.iter().filter_map(|conn| edge.pulled.remove(conn)));
+        if is_taking_over || !edge.is_swept {
+            edge.asking.extend(asking);
         }
-        if self.engine.unheard.edges.remove(&edge) {
-            catching_up.waiting.edges.insert(edge);
-            catching_up.waiting.deadline = catching_up.waiting.deadline.max(self.engine.unheard.deadline);
+        if let Some(takeover) = &mut self.engine.takeover {
+            pulled.into_iter().for_each(|it| takeover.settle(it, State::Asking));
         }
-        // Edges that are only slow keep their sessions.
-        let limits = &self.engine.config.limits;
-        let until = io.elapsed + limits.forward_timeout.max(limits.attach_timeout);
-        catching_up.waiting.allow_until(until);
-        catching_up.asking.extend(asking.iter().map(|conn| (edge, *conn)));
         for attachment in sessions {
-            let (id, conn) = (attachment.session, attachment.conn);
-            let held = catching_up.rows.get(&id).is_some_and(|found| {
-                let may_attach = found.row.detached_until == 0 || found.is_lost();
-                found.edge() == edge && found.conn() == conn && may_attach
-            });
-            if !held {
-                // The edge's view of the session is stale. A session that has another socket stays there; the device of
-                // any other may reconnect.
-                let row = catching_up.rows.get(&id).map(|found| &found.row);
-                let elsewhere = row.is_some_and(|row| row.detached_until == 0);
-                if row.is_none() {
-                    catching_up.left.push((attachment.full, attachment.unreleased));
-                }
-                let error = if elsewhere { StreamError::conflict() } else { given_up() };
-                io.send_to_edge(edge, self.engine.term, ToEdge::Close { conn, error });
-                continue;
-            }
-            let Some(found) = catching_up.rows.remove(&id) else {
-                continue;
-            };
-            let was_lost = found.is_lost();
-            for delivery in &attachment.unreleased {
-                // Stanzas that are accepted from now on get later stamps.
-                self.engine.clock = self.engine.clock.max(delivery.at.0);
-            }
-            let managed = found.row.managed.map(|managed| Box::new(managed.known_again()));
-            let mut session = Session::attached(edge, attachment, managed, io.elapsed);
-            session.handed_over = found.row.handed_over;
-            session.bound_at = found.row.bound_at;
-            found.account.apply_to(&mut session);
-            session.drain = found.has_queue.then(|| Box::new(Drain::inherited()));
-            if is_exposed && session.is_resumable() {
-                self.engine.copies.add(id, edge, conn, session.outbound.last());
-            }
-            let takes_stored = found.has_stored && session.takes_bare();
-            let index = self.engine.sessions.insert(session, io.elapsed);
-            catching_up.regained.extend(was_lost.then_some(index));
-            catching_up.with_stored.extend(takes_stored.then_some((id, index)));
-            self.engine
-                .backlogs
-                .extend(found.has_queue.then_some((id, Effect::Read(id))));
+            self.take_attachment(id, Box::new(attachment), io);
         }
         if last {
-            catching_up.waiting.remove(edge);
+            let edge = self.engine.hear_edge(id, io.elapsed);
+            (edge.has_answered, edge.is_complete) = (true, true);
+            self.engine.stop_pulling(id);
+            self.settle_edges(io);
         }
-        self.try_to_lead(io);
     }
 
-    /// Takes the attachment of an edge that is no longer awaited. Sessions that it no longer owns have ended or moved,
-    /// so their devices have to reconnect.
-    pub(crate) fn attach_late(&mut self, edge: EdgeId, sessions: Vec<Attachment>, io: &mut Io<'_>) {
-        for attachment in sessions {
-            let (session, conn) = (attachment.session, attachment.conn);
-            self.end_now(&Subject::Session(session), io);
-            if self.engine.sessions.at(session, edge, conn).is_some() {
-                continue;
-            }
-            let error = given_up();
-            io.send_to_edge(edge, self.engine.term, ToEdge::Close { conn, error });
-            match self.lost_at(session, edge, conn) {
-                // The device can resume the session.
-                Some(index) => self.recover(index, attachment, io),
-                None if self.engine.sessions.find(session).is_none() => {
-                    self.left_at_edge(&attachment.full, attachment.unreleased, io);
+    fn take_attachment(&mut self, edge: EdgeId, attachment: Box<Attachment>, io: &mut Io<'_>) {
+        let (engine, account) = (&mut *self.engine, attachment.full.bare());
+        let (session, conn) = (attachment.session, attachment.conn);
+        engine.read_account(account.as_str(), io);
+        let found = engine.takeover.as_ref().and_then(|it| it.found(session));
+        let is_held = found.is_some_and(|it| it.edge() == edge && it.conn() == conn && it.may_attach());
+        if is_held {
+            engine.keep_attached(&attachment);
+        }
+        let is_leading = engine.is_leading();
+        match &mut engine.takeover {
+            Some(takeover) if is_held => {
+                if !attachment.unreleased.is_empty() {
+                    // These deliveries need their second copy.
+                    takeover.hurry(account.as_str());
                 }
-                None => {}
+                takeover.settle(session, State::Attached(attachment));
+            }
+            _ if is_leading => self.admit_to(Some(account.as_str()), Work::Stale(edge, attachment), io),
+            _ => {
+                if let Some(work) = engine.queue_work(account.as_str(), Work::Stale(edge, attachment)) {
+                    engine.queue_after_pass(work);
+                }
             }
         }
+        self.engine.connections_gone(edge, &[conn], io);
     }
 
-    /// Takes the connections that an edge names after the shard has begun to lead without it.
-    pub(crate) fn attach_unheard(&mut self, edge: EdgeId, asking: &[Conn], last: bool, io: &mut Io<'_>) {
-        let unheard = &mut self.engine.unheard;
-        if unheard.edges.contains(&edge) {
-            unheard.allow_until(io.elapsed + self.engine.config.limits.forward_timeout);
-            unheard.named.extend(asking.iter().map(|conn| (edge, *conn)));
-            if last {
-                self.settle_unheard(edge, io);
+    /// Takes an attachment for an account that is awake. A session that its edge no longer owns has ended or moved, so the
+    /// connection is closed.
+    pub(crate) fn attach_late(&mut self, edge: EdgeId, attachment: Attachment, io: &mut Io<'_>) {
+        let (session, conn) = (attachment.session, attachment.conn);
+        self.end_now(&Subject::Session(session), io);
+        let sessions = &self.engine.sessions;
+        if sessions.at(session, edge, conn).is_some() {
+            return;
+        }
+        // A session that has another socket stays there. The device of any other may reconnect, which some would not do
+        // after a `conflict` (RFC 6120 §4.9.3.16).
+        let index = sessions.find(session);
+        let error = match index.is_some_and(|index| sessions.is(index, |it| it.is_attached())) {
+            true => StreamError::conflict(),
+            false => StreamError::reset().with_text("the session was given up"),
+        };
+        io.send_to_edge(edge, self.engine.term, ToEdge::Close { conn, error });
+        match self.lost_at(session, edge, conn) {
+            // The device can resume the session.
+            Some(index) => self.recover(index, attachment, io),
+            None if index.is_none() => self.left_at_edge(&attachment.full, attachment.unreleased, io),
+            None => {}
+        }
+    }
+
+    /// An edge has done what a call has asked of it.
+    pub(crate) fn edge_answered(&mut self, id: EdgeId, call: Call, io: &mut Io<'_>) {
+        let edge = self.engine.hear_edge(id, io.elapsed);
+        match call {
+            Call::Lead => edge.has_answered = true,
+            Call::RollCall => edge.has_credit = false,
+            Call::Leading => {}
+        }
+        self.settle_edges(io);
+    }
+
+    /// Gives up the edges whose time is over.
+    pub(crate) fn tick_edges(&mut self, io: &mut Io<'_>) {
+        let engine = &mut *self.engine;
+        if let Some(takeover) = &mut engine.takeover {
+            takeover.has_ticked = true;
+        }
+        let (interval, mut late) = (engine.notice_interval(), Vec::new());
+        for (id, edge) in engine.edges.known.iter_mut().filter(|(_, edge)| edge.owes_answer()) {
+            if io.elapsed >= edge.deadline {
+                edge.is_given_up = true;
+                edge.is_to_be_buried = !edge.is_heard && engine.edges.lazy.mqtt;
+                late.push(*id);
+            } else if !edge.pulled.is_empty() && io.elapsed >= edge.since + interval {
+                engine.progress.note_late(io.elapsed);
             }
         }
+        late.into_iter().for_each(|edge| engine.stop_pulling(edge));
+        self.settle_edges(io);
     }
 
-    /// Ends the wait for the unheard edges if their time is over.
-    pub(crate) fn tick_unheard(&mut self, io: &mut Io<'_>) {
-        for edge in self.engine.unheard.take_late(io.elapsed) {
-            self.settle_unheard(edge, io);
+    /// Ends the connections that edges have lost, and goes on with the roll call, if the shard leads.
+    pub(crate) fn settle_edges(&mut self, io: &mut Io<'_>) {
+        if !self.engine.is_leading() {
+            return;
         }
-    }
-
-    fn settle_unheard(&mut self, edge: EdgeId, io: &mut Io<'_>) {
-        self.engine.unheard.remove(edge);
-        let named = BTreeSet::from_iter(self.engine.unheard.named.extract_if(.., |(of, _)| *of == edge));
-        self.engine.begin_sweep(Lost::InheritedAt(edge), named);
-        self.sweep_slice(io);
-    }
-
-    /// Begins to take over once no edge and no former leader is awaited.
-    pub(crate) fn try_to_lead(&mut self, io: &mut Io<'_>) {
-        if matches!(&self.engine.role, Role::CatchingUp(it) if it.waiting.edges.is_empty() && it.late.is_none())
-            && !self.waits_for_former_leaders(io)
-            && let Role::CatchingUp(catching_up) = &mut self.engine.role
-        {
-            catching_up.late = Some(Vec::new());
-            self.take_up_slice(io);
+        let engine = &mut *self.engine;
+        let (lazy, is_over) = (engine.edges.lazy, engine.takeover.is_none());
+        let (mut dead, mut swept) = (Vec::new(), Vec::new());
+        for (id, edge) in &mut engine.edges.known {
+            dead.extend(std::mem::take(&mut edge.is_to_be_buried).then_some(*id));
+            let is_settled = edge.has_answered || edge.is_given_up;
+            if is_settled && !std::mem::replace(&mut edge.is_swept, true) && !lazy.mqtt {
+                swept.push((*id, edge.asking.iter().map(|conn| (*id, *conn)).collect()));
+            }
+            if is_over && edge.is_swept {
+                edge.asking.clear();
+            }
+            let is_called = is_over && edge.has_answered && !edge.is_complete && !edge.is_given_up;
+            if is_called && !std::mem::replace(&mut edge.has_credit, true) {
+                let credit = CONNECTIONS as u32;
+                io.send_to_edge(*id, engine.term, ToEdge::RollCall { credit });
+            }
+        }
+        for edge in dead {
+            self.bury_edge(edge, io);
+        }
+        for (edge, named) in swept {
+            self.engine.begin_sweep(Lost::InheritedAt(edge), named);
+            self.sweep_slice(io);
         }
     }
 }
 
 impl Engine {
+    /// The protocols whose idle connections may stay silent in a term that begins now.
+    fn lazy(&self) -> Lazy {
+        let xmpp = self.feature_level >= crate::levels::LAZY_ATTACHMENT;
+        Lazy { xmpp, mqtt: false }
+    }
+
+    /// An edge has answered. One that was given up may have died after all, so the caller is asked again.
+    fn hear_edge(&mut self, id: EdgeId, now: Duration) -> &mut Edge {
+        let edge = self.edges.entry(id, now, &self.config.limits);
+        edge.is_awaited &= !std::mem::take(&mut edge.is_given_up);
+        edge.is_heard = true;
+        edge.renew(now, &self.config.limits);
+        edge
+    }
+
+    /// An edge will attach nothing further for these connections.
+    pub(crate) fn connections_gone(&mut self, id: EdgeId, conns: &[Conn], io: &Io<'_>) {
+        let Some(edge) = self.edges.known.get_mut(&id) else {
+            return;
+        };
+        edge.renew(io.elapsed, &self.config.limits);
+        let sessions = Vec::from_iter(conns.iter().filter_map(|conn| edge.pulled.remove(conn)));
+        self.edge_lacks(id, sessions);
+    }
+
+    fn stop_pulling(&mut self, id: EdgeId) {
+        let pulled = self.edges.known.get_mut(&id).map(|it| std::mem::take(&mut it.pulled));
+        self.edge_lacks(id, pulled.unwrap_or_default().into_values());
+    }
+
+    fn edge_lacks(&mut self, edge: EdgeId, sessions: impl IntoIterator<Item = SessionId>) {
+        let Some(takeover) = &mut self.takeover else { return };
+        for session in sessions {
+            if takeover
+                .found(session)
+                .is_some_and(|it| matches!(it.state, State::Pulled))
+            {
+                takeover.settle(session, State::Missing);
+                takeover.replicas.lacks(edge, session);
+            }
+        }
+    }
+
+    /// A process has died. What it has attached loses its socket, and what it has sent is not evaluated.
+    pub(crate) fn give_up_edge(&mut self, id: EdgeId, now: Duration) {
+        let edge = self.edges.entry(id, now, &self.config.limits);
+        (edge.is_given_up, edge.is_to_be_buried, edge.is_awaited, edge.is_swept) = (true, true, true, true);
+        self.stop_pulling(id);
+        let Some(takeover) = &mut self.takeover else { return };
+        takeover.replicas.died(id);
+        for waiting in takeover.accounts.values_mut() {
+            for found in waiting.sessions.iter_mut().filter(|found| found.edge() == id) {
+                found.state = match std::mem::replace(&mut found.state, State::Unknown) {
+                    State::Attached(attachment) => State::Orphaned(attachment),
+                    state => state,
+                };
+            }
+            let before = waiting.work.len();
+            (waiting.work).retain(|work| !matches!(work, Work::Edge(edge, _) if *edge == id));
+            takeover.works -= before - waiting.work.len();
+        }
+    }
+
     /// See `Shard::await_living_edges`.
     pub fn await_living_edges(&mut self, lives: impl Fn(EdgeId) -> bool, elapsed: Duration) {
-        let until = elapsed + self.config.limits.attach_timeout;
-        if let Role::CatchingUp(catching_up) = &mut self.role {
-            let is_unheard = |edge: &EdgeId| !self.alone && catching_up.of_clients.contains(edge) && !lives(*edge);
-            self.unheard
-                .edges
-                .extend(catching_up.waiting.edges.extract_if(.., is_unheard));
-            catching_up.waiting.extend_if(&lives, until);
-            catching_up.former_leaders.extend_if(&lives, until);
+        let limits = &self.config.limits;
+        let until = elapsed + limits.attach_timeout;
+        for (id, edge) in &mut self.edges.known {
+            if edge.owes_answer() && lives(*id) {
+                edge.deadline = edge.deadline.max(until.min(edge.since + limits.forward_timeout));
+            }
         }
-        self.unheard.extend_if(lives, until);
+        if let Some(takeover) = &mut self.takeover {
+            takeover.replicas.extend_if(&lives, until);
+        }
     }
 
     /// See `Shard::pass_over_edges`.
     pub fn pass_over_edges(&mut self, is_absent: impl Fn(EdgeId) -> bool) {
-        if let Role::CatchingUp(catching_up) = &mut self.role {
-            catching_up.waiting.edges.retain(|edge| !is_absent(*edge));
+        for (id, edge) in &mut self.edges.known {
+            if !edge.pulled.is_empty() && is_absent(*id) {
+                edge.deadline = Duration::ZERO;
+            }
         }
     }
 
     /// The shard has not read its input for a while, so no edge's time is over before `attach_timeout` from `now`.
     pub(crate) fn await_unread_attachments(&mut self, now: Duration) {
         let until = now + self.config.limits.attach_timeout;
-        if let Role::CatchingUp(catching_up) = &mut self.role {
-            catching_up.waiting.deadline = catching_up.waiting.deadline.max(until);
+        for edge in self.edges.known.values_mut() {
+            edge.deadline = edge.deadline.max(until);
         }
-        self.unheard.deadline = self.unheard.deadline.max(until);
     }
 
-    /// Whether the shard leads without an edge that may still attach its MQTT clients.
+    /// Whether an edge that rows name may still attach its busy connections.
     pub fn has_unheard(&self) -> bool {
-        !self.unheard.edges.is_empty()
+        let mut edges = self.edges.known.values();
+        edges.any(|edge| !edge.has_answered && !edge.is_given_up)
     }
-}
-
-/// RFC 6120 §4.9.3.16: the stream has to be negotiated again. Some devices would not reconnect after a `conflict`.
-fn given_up() -> StreamError {
-    StreamError::reset().with_text("the session was given up")
 }

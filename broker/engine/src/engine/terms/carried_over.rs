@@ -3,14 +3,14 @@
 //! A message that an edge on another node has confirmed is safe because it has two copies, at that edge and in the
 //! shard (docs/reference/design.md §4.2). Neither side may drop its copy alone. A shard that begins another round of its term
 //! therefore keeps its deliveries in flight until each edge has attached. A replica that becomes a follower keeps them
-//! until the next leader reports them safe. It sends them to that leader during the catch-up, in time for the sessions
+//! until the next leader reports them safe. It sends them to that leader at once, in time for the sessions
 //! whose edge does not attach. Deliveries that an edge or a former leader still holds for a session that has ended
 //! meanwhile are treated as undelivered.
 //!
 //! The sessions are kept equally long: rows do not record a device's progress, and an edge that dies before it has
 //! attached cannot report it ([`former_leader`](super::former_leader)).
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use crate::engine::lifecycle::endings::{Ending, Subject};
 use crate::engine::session::{Queued, Session};
@@ -21,6 +21,9 @@ use heronry_xmpp::jid::FullJid;
 
 /// Approximate bytes of stanzas in one part of a report to a successor.
 const PART_BYTES: usize = 128 << 10;
+
+/// The most earlier rounds whose sessions are kept.
+const ROUNDS_MAX: usize = 4;
 
 /// The deliveries in flight of earlier rounds and terms, by session.
 #[derive(Debug, Default)]
@@ -33,9 +36,14 @@ pub(crate) struct CarriedOver {
     /// Sessions that ended or were lost at the beginning of this term because their edge did not attach. A former
     /// leader may still report deliveries for them.
     lost: HashMap<SessionId, FullJid>,
-    /// The sessions of the last round in which this replica led, as they were at its end.
+    /// The rounds in which this replica led, the last one first. One that has ended early has not woken all sessions.
+    rounds: VecDeque<Round>,
+}
+
+/// The sessions of a round as they were at its end, except those that a later round has taken up.
+#[derive(Debug)]
+struct Round {
     sessions: Sessions,
-    /// The term of that round.
     led: Term,
     /// A node that may have led since, with its view. Only the sessions that were exposed there can be unchanged.
     interim: Option<(NodeId, FailureDomains)>,
@@ -44,65 +52,68 @@ pub(crate) struct CarriedOver {
 }
 
 impl CarriedOver {
-    /// Keeps the deliveries in flight of a finished round, and its sessions if this replica `led` in that term. Deliveries of
-    /// earlier rounds stay if no edge has attached their session since. `uncommitted` are the deliveries of sessions
-    /// whose detachment or end was not committed, so that their rows are missing.
+    /// Keeps the sessions of a finished round of the term `led`, and their deliveries in flight. `uncommitted` are the
+    /// deliveries of sessions whose detachment or end was not committed, so that their rows are missing.
     pub(crate) fn keep<'s>(
         &mut self,
         sessions: Sessions,
-        led: Option<Term>,
+        led: Term,
         uncommitted: impl DoubleEndedIterator<Item = (SessionId, &'s [Queued])>,
     ) {
         self.until = None;
         self.lost.clear();
-        for (_, session) in sessions.iter().filter(|(_, session)| !session.is_unattached()) {
+        for (_, session) in sessions.busy() {
             let under_way = safe_without_row(session.outbound.unreleased());
-            if under_way.is_empty() {
-                self.under_way.remove(&session.id);
-            } else {
+            if !under_way.is_empty() {
                 self.under_way.insert(session.id, under_way);
             }
         }
-        if let Some(led) = led {
-            (self.sessions, self.led, self.interim) = (sessions, led, None);
-            self.detaching.clear();
-        }
+        let mut detaching: HashMap<SessionId, Vec<Queued>> = HashMap::new();
         for (session, earlier) in uncommitted.rev() {
             let safe = safe_without_row(earlier.iter());
             if !safe.is_empty() {
                 self.under_way.entry(session).or_default().splice(0..0, safe);
             }
-            let detaching = self.detaching.entry(session).or_default();
+            let detaching = detaching.entry(session).or_default();
             detaching.splice(0..0, earlier.iter().cloned());
         }
+        self.rounds.push_front(Round {
+            sessions,
+            led,
+            interim: None,
+            detaching,
+        });
+        self.rounds.retain(|round| round.sessions.len() > 0);
+        self.rounds.truncate(ROUNDS_MAX);
     }
 
-    /// The state of a resumable session at that edge, as this replica knew it when it led.
-    pub(crate) fn attachment(&self, session: SessionId, edge: EdgeId) -> Option<Attachment> {
-        let session = self.sessions.get(self.sessions.find(session)?)?;
-        if session.edge != edge || !session.is_resumable() || session.is_unattached() {
+    /// The state of a resumable session at that edge as this replica knew it when it led, and when that was.
+    pub(crate) fn attachment(&self, session: SessionId, edge: EdgeId) -> Option<(Knowledge, Attachment)> {
+        let mut rounds = self.rounds.iter();
+        let (round, session) = rounds.find_map(|it| Some((it, it.sessions.get(it.sessions.find(session)?)?)))?;
+        if session.edge != edge || !session.is_resumable() {
             return None;
         }
-        if (self.interim.as_ref()).is_some_and(|(node, view)| edge.node != *node && !view.is_close(edge.node)) {
+        if (round.interim.as_ref()).is_some_and(|(node, view)| edge.node != *node && !view.is_close(edge.node)) {
             return None;
         }
-        let unreleased: Vec<&Queued> = match self.detaching.get(&session.id) {
+        let unreleased: Vec<&Queued> = match round.detaching.get(&session.id) {
             Some(detaching) if !session.is_attached() => detaching.iter().collect(),
             _ => session.outbound.unreleased().collect(),
         };
-        Some(session.attachment(unreleased))
+        let (term, is_copy) = (round.led, false);
+        Some((Knowledge { term, is_copy }, session.attachment(unreleased)))
     }
 
-    /// Whether a session had deliveries in flight that are in no row.
-    pub(crate) fn has_under_way(&self, session: SessionId) -> bool {
-        self.under_way.contains_key(&session)
-    }
-
-    /// How this replica knows those sessions.
-    pub(crate) fn knowledge(&self) -> Knowledge {
-        Knowledge {
-            term: self.led,
-            is_copy: false,
+    /// This round has a session in memory, and its deliveries in flight too if it `is_described` by an attachment.
+    pub(super) fn taken_up(&mut self, session: SessionId, is_described: bool) {
+        if is_described {
+            self.under_way.remove(&session);
+        }
+        for round in &mut self.rounds {
+            if let Some(index) = round.sessions.find(session) {
+                round.sessions.remove(index);
+            }
         }
     }
 
@@ -110,12 +121,6 @@ impl CarriedOver {
     pub(crate) fn successor_after(&self, term: Term) -> Option<NodeId> {
         let (replica, successor) = self.successor?;
         (successor > term).then_some(replica.node)
-    }
-
-    fn forget_sessions(&mut self) {
-        self.interim = None;
-        self.sessions = Sessions::default();
-        self.detaching = HashMap::new();
     }
 
     /// Adds a former leader's deliveries in flight to a session.
@@ -137,7 +142,7 @@ impl CarriedOver {
     pub(crate) fn forget(&mut self) {
         self.until = None;
         self.under_way = BTreeMap::new();
-        self.forget_sessions();
+        self.rounds.clear();
     }
 }
 
@@ -151,12 +156,28 @@ impl Engine {
     /// Another replica may have led, and then has newer state. Sessions that were exposed there have seen nothing without
     /// a copy, so they stay. The next leader decides by [the holder's row](crate::engine::copies::HolderRow) whether they count.
     pub(crate) fn outdate_sessions(&mut self, successor: NodeId) {
-        match &self.carried_over.interim {
-            None if self.may_copy() && self.carried_over.sessions.len() > 0 => {
-                self.carried_over.interim = Some((successor, self.failure_domains.seen_from(successor)));
+        let view = self.may_copy().then(|| self.failure_domains.seen_from(successor));
+        self.carried_over.rounds.retain_mut(|round| {
+            if round.interim.is_none() {
+                round.interim = view.clone().map(|view| (successor, view));
             }
-            Some((known, _)) if *known == successor => {}
-            _ => self.carried_over.forget_sessions(),
+            round.interim.as_ref().is_some_and(|(known, _)| *known == successor)
+        });
+    }
+
+    /// Keeps the deliveries in flight of an attachment for the next round, until its session is taken up.
+    pub(super) fn keep_attached(&mut self, attachment: &Attachment) {
+        for delivery in &attachment.unreleased {
+            // Stanzas that are accepted from now on get later stamps.
+            self.advance_clock(delivery.at.0);
+        }
+        let of_devices = attachment
+            .unreleased
+            .iter()
+            .filter(|it| matches!(it.origin, Origin::Frame { .. }));
+        let (session, deliveries) = (attachment.session, Vec::from_iter(of_devices.cloned()));
+        if !deliveries.is_empty() {
+            self.carried_over.add(UnderWay { session, deliveries });
         }
     }
 
@@ -165,9 +186,9 @@ impl Engine {
         let Some(session) = self.sessions.get_mut(index) else {
             return;
         };
-        let under_way = self.carried_over.under_way.get(&session.id);
+        let under_way = self.carried_over.under_way.remove(&session.id);
         for delivery in under_way.into_iter().flatten() {
-            session.outbound.restore(delivery.clone());
+            session.outbound.restore(delivery);
         }
         if !self.alone {
             self.carried_over.lost.insert(session.id, session.full.clone());
@@ -202,7 +223,7 @@ impl<H: Hooks> Router<'_, H> {
     pub(crate) fn report_to_successor(&mut self, io: &mut Io<'_>) {
         let carried_over = &self.engine.carried_over;
         let successor = carried_over.successor.filter(|(_, term)| *term > self.engine.term);
-        let has_state = !carried_over.under_way.is_empty() || carried_over.sessions.len() > 0;
+        let has_state = !carried_over.under_way.is_empty() || !carried_over.rounds.is_empty();
         let Some((to, term)) = successor.filter(|_| self.engine.is_following() && has_state) else {
             return;
         };
@@ -222,25 +243,18 @@ impl<H: Hooks> Router<'_, H> {
         send(part, true);
     }
 
-    /// Takes a former leader's deliveries in flight. While edges attach, they are kept for the sessions that no edge
-    /// attaches. Afterwards they apply to the sessions that have ended or were lost without them.
+    /// Takes a former leader's deliveries in flight. They are kept for the sessions that still sleep, and apply at once to
+    /// those that have ended or were lost without them.
     pub(crate) fn inherit(&mut self, former: EdgeId, sessions: Vec<UnderWay>, last: bool, io: &mut Io<'_>) {
-        match &mut self.engine.role {
-            Role::Following | Role::Loading | Role::Sealed => return,
-            Role::CatchingUp(catching_up) => {
-                sessions
-                    .into_iter()
-                    .for_each(|under_way| self.engine.carried_over.add(under_way));
-                if last {
-                    catching_up.reported_by(former);
-                }
-                return;
-            }
-            Role::Leading => {}
+        if !matches!(self.engine.role, Role::CatchingUp | Role::Leading) {
+            return;
         }
         for UnderWay { session, deliveries } in sessions {
             self.end_now(&Subject::Session(session), io);
             let Some(full) = self.engine.carried_over.lost.remove(&session) else {
+                if self.engine.may_sleep(session) {
+                    self.engine.carried_over.add(UnderWay { session, deliveries });
+                }
                 continue;
             };
             match self.engine.sessions.find(session) {
@@ -252,8 +266,10 @@ impl<H: Hooks> Router<'_, H> {
                 None => self.left_at_edge(&full, deliveries, io),
             }
         }
-        if last {
-            self.report_safe(former, io);
+        match &mut self.engine.takeover {
+            _ if !last => {}
+            Some(takeover) => takeover.replicas.former.push(former),
+            None => self.report_safe(former, io),
         }
     }
 

@@ -1,26 +1,21 @@
 //! Former leaders and the [holder of copies](crate::engine::copies): they attach sessions in place of an edge that died before it could.
 //!
 //! Rows record that a session exists, but not its device's progress. When the edge is gone, the next leader queries
-//! those replicas ([`ToReplica::Missing`]) before it evaluates anything, so that no device receives a notification
-//! twice. A former leader has just reported its deliveries in flight, and a row names the holder. A missing answer
-//! costs `attach_timeout` and the sessions.
+//! those replicas ([`ToReplica::Missing`]) before it takes the session up, so that no device receives a notification
+//! twice. A former leader has reported its deliveries in flight, and a row names the holder. One query is open at a time.
+//! A missing answer costs `attach_timeout` once, and the sessions that only that replica knew.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::ops::Bound;
 use std::time::Duration;
 
-use super::attach::CatchingUp;
 use super::carried_over::CarriedOver;
-use super::loading::Found;
+use super::waking::{Found, State};
 use crate::engine::copies::{HeldCopies, HolderRow};
-use crate::engine::{Hooks, Io, Output, Role, Router};
+use crate::engine::{Engine, Hooks, Io, Output, Router};
 use crate::link::{Attachment, Conn, EdgeId, Knowledge, SessionId, Term, ToReplica};
 
 /// How long a new term waits for a former leader to report its deliveries in flight.
 const UNDER_WAY_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// The most sessions in one query.
-const QUERY_SESSIONS_MAX: usize = 4096;
 
 /// Sessions in one part of an answer at most.
 const ANSWER_SESSIONS_MAX: usize = 256;
@@ -28,11 +23,26 @@ const ANSWER_SESSIONS_MAX: usize = 256;
 /// Approximate bytes of stanzas in one part of an answer.
 const PART_BYTES: usize = 128 << 10;
 
-/// The answers of former leaders and of the holder about sessions whose edge is gone.
+/// The queries to former leaders and to the holder about sessions whose edge is gone.
 #[derive(Debug)]
 pub(crate) struct FormerLeaders {
     /// The deadline for the reports of former leaders.
     until: Duration,
+    /// Former leaders that have reported their deliveries in flight. They keep these until they receive
+    /// [`ToReplica::Safe`].
+    pub(super) former: Vec<EdgeId>,
+    /// The replicas that have died, or have left a query unanswered.
+    silent: BTreeSet<EdgeId>,
+    /// The sessions to ask about, by the edge that had them.
+    missing: BTreeMap<EdgeId, Vec<SessionId>>,
+    query: Option<Query>,
+}
+
+/// A query about sessions of one edge.
+#[derive(Debug, Default)]
+struct Query {
+    edge: Option<EdgeId>,
+    sessions: Vec<SessionId>,
     /// The replicas that have been queried.
     asked: BTreeSet<EdgeId>,
     /// Those whose answer is incomplete.
@@ -41,171 +51,204 @@ pub(crate) struct FormerLeaders {
     answered_by: (Duration, Duration),
     /// The holder, once it has said that it has all copies of its tenure.
     holder: Option<EdgeId>,
-    /// The sessions to ask about, by the edge that had them.
-    missing: BTreeMap<EdgeId, Vec<SessionId>>,
-    /// Where the search for those goes on; `None` once it is through.
-    searches_from: Option<Bound<SessionId>>,
     attached: HashMap<(SessionId, Conn), (Knowledge, Attachment)>,
 }
 
-/// What the new leader's own replica knows of sessions.
+/// What the new leader's own replica knows of the sessions of one edge.
 #[derive(Clone, Copy)]
-pub(crate) struct KnownHere<'a> {
-    pub(crate) carried_over: &'a CarriedOver,
-    pub(in crate::engine) copies: &'a HeldCopies,
-    pub(in crate::engine) row: &'a HolderRow,
+struct KnownHere<'a> {
+    carried_over: &'a CarriedOver,
+    copies: &'a HeldCopies,
+    row: &'a HolderRow,
     /// Whether the row names this replica as the holder.
-    pub(crate) is_holder: bool,
+    is_holder: bool,
 }
 
 impl KnownHere<'_> {
     /// Whether no other replica can know the session better.
-    fn has_current(&self, session: SessionId, found: &Found) -> bool {
+    fn has_current(&self, found: &Found) -> bool {
         let (edge, conn) = (found.edge(), found.conn());
-        let has_led_last = self.row.admits_state_of(self.carried_over.knowledge().term, false);
-        (self.is_holder && self.copies.has(self.row.tenure, session, edge, conn))
-            || (has_led_last && self.carried_over.attachment(session, edge).is_some())
+        let has_led_last = |(known, _): (Knowledge, _)| self.row.admits_state_of(known.term, false);
+        (self.is_holder && self.copies.has(self.row.tenure, found.id, edge, conn))
+            || self.carried_over.attachment(found.id, edge).is_some_and(has_led_last)
+    }
+}
+
+impl Query {
+    /// Takes the newest state that any replica has of a session, unless its device may have seen more since.
+    fn state_of(&mut self, found: &Found, here: KnownHere<'_>) -> State {
+        if found.row.detached_until != 0 || !found.is_resumable() {
+            return State::Unknown;
+        }
+        let (edge, conn) = (found.edge(), found.conn());
+        let led = here.carried_over.attachment(found.id, edge);
+        let held = here.copies.attachment(here.row.tenure, found.id, edge, conn);
+        let of_copies = here.copies.knowledge_of(here.row.tenure).filter(|_| here.is_holder);
+        // A session for which no copy has come is then known to have none.
+        let has_all_copies = of_copies.is_some() || self.holder.is_some_and(|it| !self.unanswered.contains(&it));
+        let known = [
+            self.attached.remove(&(found.id, conn)),
+            led.filter(|(_, it)| it.conn == conn),
+            of_copies.zip(held),
+        ];
+        match known.into_iter().flatten().max_by_key(|(knowledge, _)| *knowledge) {
+            Some((newest, attachment)) if newest.is_copy || here.row.admits_state_of(newest.term, has_all_copies) => {
+                State::Known(Box::new(attachment))
+            }
+            _ if here.row.admits_row_of(found.row.tenure, has_all_copies) => State::AsInRow,
+            _ => State::Unknown,
+        }
     }
 }
 
 impl FormerLeaders {
     /// The state at the beginning of a term.
-    pub(crate) fn at(elapsed: Duration) -> Self {
+    pub(super) fn at(elapsed: Duration) -> Self {
         Self {
             until: elapsed + UNDER_WAY_TIMEOUT,
-            asked: BTreeSet::new(),
-            unanswered: BTreeSet::new(),
-            answered_by: (elapsed, elapsed),
-            holder: None,
+            former: Vec::new(),
+            silent: BTreeSet::new(),
             missing: BTreeMap::new(),
-            searches_from: Some(Bound::Unbounded),
-            attached: HashMap::new(),
+            query: None,
         }
     }
 
-    /// Takes the newest state that any replica has of a session, unless its device may have seen more since.
-    pub(crate) fn attachment(&mut self, session: SessionId, found: &Found, here: KnownHere<'_>) -> Option<Attachment> {
-        let (edge, conn) = (found.edge(), found.conn());
-        let led = here.carried_over.attachment(session, edge).filter(|it| it.conn == conn);
-        let held = here.copies.attachment(here.row.tenure, session, edge, conn);
-        let of_copies = Knowledge {
-            term: here.copies.term(),
-            is_copy: true,
-        };
-        let known = [
-            self.attached.remove(&(session, conn)),
-            led.map(|it| (here.carried_over.knowledge(), it)),
-            held.filter(|_| here.is_holder).map(|it| (of_copies, it)),
-        ];
-        let (newest, attachment) = known.into_iter().flatten().max_by_key(|(knowledge, _)| *knowledge)?;
-        (newest.is_copy || here.row.admits_state_of(newest.term, self.has_all_copies(here))).then_some(attachment)
+    /// An edge will not attach a session.
+    pub(super) fn lacks(&mut self, edge: EdgeId, session: SessionId) {
+        self.missing.entry(edge).or_default().push(session);
     }
 
-    /// Whether a session for which no copy has come is known to have none.
-    pub(crate) fn has_all_copies(&self, here: KnownHere<'_>) -> bool {
-        (here.is_holder && here.copies.has_all_of(here.row.tenure))
-            || self.holder.is_some_and(|holder| !self.unanswered.contains(&holder))
+    /// Whether another query can begin.
+    pub(super) fn has_next_query(&self) -> bool {
+        self.query.is_none() && !self.missing.is_empty()
     }
 
     /// Stops waiting for a replica.
-    pub(crate) fn died(&mut self, replica: EdgeId) {
-        if self.unanswered.remove(&replica) {
-            self.holder.take_if(|holder| *holder == replica);
+    pub(super) fn died(&mut self, replica: EdgeId) {
+        self.silent.insert(replica);
+        if let Some(query) = &mut self.query
+            && query.unanswered.remove(&replica)
+        {
+            query.holder.take_if(|holder| *holder == replica);
         }
     }
 
     /// Goes on waiting for answers, if a replica that owes one is only slow.
-    pub(crate) fn extend_if(&mut self, lives: impl Fn(EdgeId) -> bool, until: Duration) {
-        if self.unanswered.iter().copied().any(lives) {
-            self.answered_by.0 = self.answered_by.0.max(until.min(self.answered_by.1));
+    pub(super) fn extend_if(&mut self, lives: impl Fn(EdgeId) -> bool, until: Duration) {
+        if let Some(query) = &mut self.query
+            && query.unanswered.iter().copied().any(lives)
+        {
+            query.answered_by.0 = query.answered_by.0.max(until.min(query.answered_by.1));
         }
     }
 
-    fn ask(&self, to: EdgeId, term: Term, tenure: u64, io: &mut Io<'_>) {
-        let parts = (self.missing.iter())
-            .flat_map(|(edge, sessions)| sessions.chunks(QUERY_SESSIONS_MAX).map(|part| (*edge, part.to_vec())));
-        let mut parts = parts.peekable();
-        while let Some((edge, sessions)) = parts.next() {
-            let query = ToReplica::Missing {
-                edge,
-                sessions,
-                last: parts.peek().is_none(),
-                tenure,
-            };
-            io.send_to_replica(Some(to), term, query);
+    /// Takes the next sessions of one edge that are missing.
+    fn next_missing(&mut self, max: usize) -> Option<(EdgeId, Vec<SessionId>)> {
+        let mut first = self.missing.first_entry()?;
+        let (edge, left) = (*first.key(), first.get().len().saturating_sub(max));
+        let sessions = first.get_mut().split_off(left);
+        if left == 0 {
+            first.remove();
         }
+        Some((edge, sessions))
     }
 }
 
-impl CatchingUp {
-    /// Searches so many rows for sessions that could be resumed, and that neither an edge nor this replica knows.
-    /// Returns whether all are searched.
-    fn search_missing(&mut self, here: KnownHere<'_>, slice: usize) -> bool {
-        let leaders = &mut self.former_leaders;
-        let Some(from) = leaders.searches_from else { return true };
-        let mut rows = self.rows.range((from, Bound::Unbounded));
-        for (session, found) in rows.by_ref().take(slice) {
-            if found.row.managed.as_ref().is_some_and(|managed| managed.resumable)
-                && found.row.detached_until == 0
-                && !self.asking.contains(&(found.edge(), found.conn()))
-                && !here.has_current(*session, found)
-            {
-                leaders.missing.entry(found.edge()).or_default().push(*session);
+impl Engine {
+    fn known_here(&self, edge: EdgeId) -> KnownHere<'_> {
+        let row = self.copies.inherited.of(edge);
+        KnownHere {
+            carried_over: &self.carried_over,
+            copies: &self.held_copies,
+            row,
+            is_holder: row.holder().is_some_and(|holder| holder.node == self.config.node),
+        }
+    }
+
+    /// Begins the next query. The sessions that no other replica can know better are settled at once.
+    fn begin_query(&mut self) -> Option<Query> {
+        let (edge, sessions) = self
+            .takeover
+            .as_mut()?
+            .replicas
+            .next_missing(self.config.recovery_slice)?;
+        let (takeover, here) = (self.takeover.as_ref()?, self.known_here(edge));
+        let may_ask = !self.alone && self.feature_level >= crate::levels::LOST_SESSIONS;
+        let is_asked_for = |found: &Found| {
+            may_ask && found.is_resumable() && found.row.detached_until == 0 && !here.has_current(found)
+        };
+        let (asked, settled) = (sessions.into_iter()).partition(|it| takeover.found(*it).is_some_and(is_asked_for));
+        let query = |sessions| Query {
+            edge: Some(edge),
+            sessions,
+            ..Query::default()
+        };
+        self.end_query(query(settled));
+        Some(query(asked)).filter(|query| !query.sessions.is_empty())
+    }
+
+    /// Sends a query to the replicas that have not had it. Returns whether its answers are still awaited.
+    fn send_query(&self, query: &mut Query, io: &mut Io<'_>) -> bool {
+        let Some((edge, takeover)) = query.edge.zip(self.takeover.as_ref()) else {
+            return false;
+        };
+        let (replicas, here, limits) = (&takeover.replicas, self.known_here(edge), &self.config.limits);
+        let holder = here.row.holder().filter(|_| !here.is_holder);
+        for to in replicas.former.iter().copied().chain(holder) {
+            if !replicas.silent.contains(&to) && query.asked.insert(to) {
+                query.unanswered.insert(to);
+                query.answered_by = (io.elapsed + limits.attach_timeout, io.elapsed + limits.forward_timeout);
+                let message = ToReplica::Missing {
+                    edge,
+                    sessions: query.sessions.clone(),
+                    last: true,
+                    tenure: if Some(to) == holder { here.row.tenure } else { 0 },
+                };
+                io.send_to_replica(Some(to), self.term, message);
+                io.out.extend((Some(to) == holder).then(|| Output::Await(vec![to])));
             }
         }
-        leaders.searches_from = rows.next().map(|(session, _)| Bound::Included(*session));
-        leaders.searches_from.is_none()
+        let may_report = replicas.former.is_empty() && io.elapsed < replicas.until;
+        match query.unanswered.is_empty() {
+            true => may_report && query.attached.len() < query.sessions.len(),
+            false => io.elapsed < query.answered_by.0,
+        }
+    }
+
+    /// Settles the sessions of a query with the answers so far.
+    fn end_query(&mut self, mut query: Query) {
+        let Some(edge) = query.edge else { return };
+        for session in std::mem::take(&mut query.sessions) {
+            let found = self.takeover.as_ref().and_then(|it| it.found(session));
+            // Its edge may have attached it after all.
+            let Some(found) = found.filter(|found| matches!(found.state, State::Missing)) else {
+                continue;
+            };
+            let state = query.state_of(found, self.known_here(edge));
+            if let State::Known(attachment) = &state {
+                self.keep_attached(attachment);
+            }
+            if let Some(takeover) = &mut self.takeover {
+                takeover.settle(session, state);
+            }
+        }
+        if let Some(takeover) = &mut self.takeover {
+            takeover.replicas.silent.append(&mut query.unanswered);
+        }
     }
 }
 
 impl<H: Hooks> Router<'_, H> {
-    /// Whether the shard has to wait before it leads, because other replicas may know missing sessions. Sends them the
-    /// query.
-    pub(crate) fn waits_for_former_leaders(&mut self, io: &mut Io<'_>) -> bool {
-        let engine = &mut *self.engine;
-        let Role::CatchingUp(catching_up) = &mut engine.role else {
-            return false;
+    /// Goes on with the open query, or begins the next.
+    pub(super) fn ask_replicas(&mut self, io: &mut Io<'_>) {
+        let open = self.engine.takeover.as_mut().and_then(|it| it.replicas.query.take());
+        let Some(mut query) = open.or_else(|| self.engine.begin_query()) else {
+            return;
         };
-        if engine.alone || engine.feature_level < crate::levels::LOST_SESSIONS {
-            return false;
-        }
-        let row = &engine.copies.row;
-        let holder = row.holder().filter(|holder| holder.node != engine.config.node);
-        let may_report = catching_up.former.is_empty() && io.elapsed < catching_up.former_leaders.until;
-        // Replicas that are known to have state are queried however long the wait for edges took.
-        let sources = Vec::from_iter(catching_up.former.iter().copied().chain(holder));
-        if !may_report && sources.is_empty() {
-            return false;
-        }
-        let here = KnownHere {
-            carried_over: &engine.carried_over,
-            copies: &engine.held_copies,
-            row,
-            is_holder: row.holder() != holder,
-        };
-        if !catching_up.search_missing(here, engine.config.recovery_slice) {
-            engine.recover_later(io);
-            return true;
-        }
-        let (leaders, limits) = (&mut catching_up.former_leaders, &engine.config.limits);
-        if leaders.missing.is_empty() {
-            return false;
-        }
-        for to in sources {
-            if leaders.asked.insert(to) {
-                leaders.unanswered.insert(to);
-                leaders.answered_by = (io.elapsed + limits.attach_timeout, io.elapsed + limits.forward_timeout);
-                if Some(to) == holder {
-                    leaders.ask(to, engine.term, row.tenure, io);
-                    io.out.push(Output::Await(vec![to]));
-                } else {
-                    leaders.ask(to, engine.term, 0, io);
-                }
-            }
-        }
-        match leaders.unanswered.is_empty() {
-            true => may_report && leaders.attached.len() < leaders.missing.values().map(Vec::len).sum(),
-            false => io.elapsed < leaders.answered_by.0,
+        if !self.engine.send_query(&mut query, io) {
+            self.engine.end_query(query);
+        } else if let Some(takeover) = &mut self.engine.takeover {
+            takeover.replicas.query = Some(query);
         }
     }
 
@@ -242,42 +285,42 @@ impl<H: Hooks> Router<'_, H> {
             send(part, last);
         };
         let (copies, carried_over) = (&self.engine.held_copies, &self.engine.carried_over);
-        if copies.has_all_of(tenure) {
-            let knowledge = Knowledge {
-                term: copies.term(),
-                is_copy: true,
-            };
+        if let Some(knowledge) = copies.knowledge_of(tenure) {
             answer(copies.attachments(tenure, edge, missing), knowledge, false);
         }
-        let led = missing.iter().filter_map(|it| carried_over.attachment(*it, edge));
-        answer(led.collect(), carried_over.knowledge(), last);
+        let mut led: BTreeMap<Knowledge, Vec<Attachment>> = BTreeMap::new();
+        for (knowledge, attachment) in missing.iter().filter_map(|it| carried_over.attachment(*it, edge)) {
+            led.entry(knowledge).or_default().push(attachment);
+        }
+        let (newest, of_newest) = led.pop_last().unwrap_or_default();
+        for (knowledge, attachments) in led {
+            answer(attachments, knowledge, false);
+        }
+        answer(of_newest, newest, last);
     }
 
-    /// Takes sessions that a replica attaches in place of their edge; `last` marks the end of its answer. They
-    /// are ignored once this replica leads.
+    /// Takes sessions that a replica attaches in place of their edge; `last` marks the end of its answer.
     pub(crate) fn attached_by_replica(
         &mut self,
         (replica, knowledge): (EdgeId, Knowledge),
         sessions: Vec<Attachment>,
         last: bool,
-        io: &mut Io<'_>,
     ) {
-        let Role::CatchingUp(catching_up) = &mut self.engine.role else {
+        let query = self.engine.takeover.as_mut().and_then(|it| it.replicas.query.as_mut());
+        let Some(query) = query.filter(|query| query.unanswered.contains(&replica)) else {
             return;
         };
-        let leaders = &mut catching_up.former_leaders;
-        if knowledge.is_copy && leaders.unanswered.contains(&replica) {
-            leaders.holder = Some(replica);
+        if knowledge.is_copy {
+            query.holder = Some(replica);
         }
         for attachment in sessions {
             let key = (attachment.session, attachment.conn);
-            if leaders.attached.get(&key).is_none_or(|(other, _)| *other <= knowledge) {
-                leaders.attached.insert(key, (knowledge, attachment));
+            if query.attached.get(&key).is_none_or(|(other, _)| *other <= knowledge) {
+                query.attached.insert(key, (knowledge, attachment));
             }
         }
         if last {
-            leaders.unanswered.remove(&replica);
-            self.try_to_lead(io);
+            query.unanswered.remove(&replica);
         }
     }
 }

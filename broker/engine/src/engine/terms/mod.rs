@@ -1,6 +1,7 @@
 //! Terms: how a leader begins, and how sessions and deliveries survive a failover.
 //!
-//! [`loading`], [`attach`] and [`taking_over`] begin a term, with the work of [`recovery`] in slices. [`carried_over`],
+//! [`loading`] begins a term, and the shard leads. Accounts are [`waking`] while their edges [`attach`], work is [`waiting`] for
+//! them, and [`taking_over`] puts their sessions into memory, with the work of [`recovery`] in slices. [`carried_over`],
 //! [`former_leader`] and [`lost`] save what the former leader and a dead edge had. An edge that is [`returning`] gets a round of
 //! its own.
 
@@ -12,3 +13,5 @@ pub(crate) mod lost;
 pub(crate) mod recovery;
 pub(crate) mod returning;
 pub(crate) mod taking_over;
+pub(crate) mod waiting;
+pub(crate) mod waking;

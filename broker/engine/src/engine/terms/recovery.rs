@@ -3,7 +3,7 @@
 //! for another shard's new leader.
 
 use crate::engine::hooks::Clients;
-use crate::engine::{Engine, Hooks, Io, Output, Router};
+use crate::engine::{Effect, Engine, Hooks, Io, Output, Router, Transaction};
 use heronry_rows::RowsError;
 
 impl Engine {
@@ -19,9 +19,8 @@ impl<H: Hooks> Router<'_, H> {
     /// See `Shard::recover`.
     pub fn continue_recovery(&mut self, io: &mut Io<'_>) -> Result<(), RowsError> {
         self.engine.is_recovering = false;
+        self.takeover_slice(io);
         if !self.engine.is_leading() {
-            self.take_up_slice(io);
-            self.try_to_lead(io);
             return self.load(io);
         }
         self.repeat_slice(io);
@@ -30,5 +29,22 @@ impl<H: Hooks> Router<'_, H> {
         self.start_backlogs(io);
         self.engine.continue_copies(io);
         Ok(())
+    }
+
+    /// Starts the next slice of the backlogs that a replay has paused.
+    pub(crate) fn start_backlogs(&mut self, io: &mut Io<'_>) {
+        let slice = self.engine.backlogs.len().min(self.engine.config.recovery_slice);
+        for id in Vec::from_iter(self.engine.backlogs.drain(..slice)) {
+            let sessions = &self.engine.sessions;
+            if let Some(session) = sessions.find(id).and_then(|index| sessions.get(index)) {
+                let mut transaction = Transaction::of(&session.full.bare());
+                transaction.cause(Effect::Read(id));
+                self.finish(transaction, io);
+            }
+        }
+        match self.engine.backlogs.is_empty() {
+            true => self.engine.backlogs.shrink_to_fit(),
+            false => self.engine.recover_later(io),
+        }
     }
 }

@@ -33,7 +33,7 @@ impl<H: Hooks> Router<'_, H> {
 
     /// Goes on with the edges whose connections have all been found.
     pub(crate) fn tick_returning(&mut self, io: &mut Io<'_>) {
-        if self.engine.returning.is_empty() || !self.engine.sweeps.is_empty() {
+        if self.engine.returning.is_empty() || !self.engine.sweeps.is_empty() || self.engine.takeover.is_some() {
             return;
         }
         let mut endings = Vec::new();
@@ -71,7 +71,9 @@ impl<H: Hooks> Router<'_, H> {
         if self.engine.returning.get(&edge) != Some(&Round::Attaching) {
             return;
         }
-        self.attach_late(edge, sessions, io);
+        for attachment in sessions {
+            self.attach_late(edge, attachment, io);
+        }
         if last && !self.engine.split.is_draining() {
             self.engine.returning.remove(&edge);
             // The attachment may answer an earlier round, while the request of this one is still held.

@@ -1,110 +1,270 @@
-//! Taking over: when the edges have [attached](super::attach), the shard takes up the other sessions in slices, and then leads.
+//! Taking over: the shard begins to lead, and takes up the [waking](super::waking) accounts whose sessions are known.
+//!
+//! An account that a step has named is taken up when the run of messages ends. The others are taken up in the background, a
+//! slice after the commit of the one before.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use super::attach::CatchingUp;
-use super::former_leader::KnownHere;
-use super::loading::Found;
+use super::waking::{Found, State, Takeover};
+use crate::devices::Cause;
 use crate::devices::events::Arrival;
-use crate::engine::account::presence;
-use crate::engine::lifecycle::endings::{Ending, Subject};
-use crate::engine::lifecycle::sweeps::Lost;
-use crate::engine::session::{Drain, Inbound, OriginRow, Outbound, Repeats, Session, session_key};
-use crate::engine::{Hooks, Io, Role, Router, Service, Transaction};
+use crate::engine::account::management::AccountRow;
+use crate::engine::account::{avatar, presence};
+use crate::engine::lifecycle::endings::work_of;
+use crate::engine::session::{Drain, Inbound, OriginRow, Outbound, Repeats, Session, queue_prefix, session_key};
+use crate::engine::{Effect, Engine, Event, Hooks, Io, Output, Role, Router, Service, SessionIndex, Transaction};
 use crate::identity::SessionIdentity;
-use crate::link::{Attachment, SessionId};
+use crate::link::{Attachment, Term, ToReplica};
+use crate::rows::Counted;
+use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::{PresenceType, Stanza};
 
+/// Rows read, rows written and messages sent in one slice; its last account may go beyond.
+const SLICE: usize = 1024;
+
+/// What a session needs once all sessions of its account are in memory.
+enum Next {
+    Nothing,
+    /// It goes on with its backlog. The flag says that it had been lost to an earlier term.
+    Continue(bool),
+    /// Its edge has died since it attached the session.
+    LoseSocket,
+    /// It is detached with the counters that a replica has known.
+    Detach,
+    GiveUp,
+}
+
 impl<H: Hooks> Router<'_, H> {
-    /// Takes up the next sessions that no edge has attached, if the shard is taking over.
-    pub(crate) fn take_up_slice(&mut self, io: &mut Io<'_>) {
-        let timeout = self.engine.config.limits.asking_timeout;
-        let grace = io.now.0 + u64::try_from(timeout.as_micros()).unwrap_or(u64::MAX / 2);
-        for _ in 0..self.engine.config.recovery_slice {
-            let catching_up = match &mut self.engine.role {
-                Role::CatchingUp(catching_up) if catching_up.late.is_some() => catching_up,
-                _ => return,
-            };
-            let Some((id, mut found)) = catching_up.rows.pop_first() else {
-                // Only now are all sessions known that may retrieve stored messages themselves.
-                if let Some((id, index)) = catching_up.with_stored.pop() {
-                    let mut start = Transaction::of_shard();
-                    self.engine.expect_stored(&mut start, index);
-                    self.engine
-                        .backlogs
-                        .extend(start.effects.into_iter().map(|it| (id, it)));
-                    continue;
-                }
-                if let Role::CatchingUp(caught_up) = std::mem::replace(&mut self.engine.role, Role::Leading) {
-                    self.take_over(*caught_up, io);
-                }
-                return;
-            };
-            let (edge, conn) = (found.edge(), found.conn());
-            if found.row.detached_until == 0 && catching_up.asking.contains(&(edge, conn)) {
-                // The connection does not know the session yet, so nothing can be delivered until it repeats its
-                // request.
-                found.row.detached_until = grace;
+    /// Begins the takeover, once the rows of the shard as a whole are loaded.
+    pub(super) fn begin_takeover(&mut self, io: &mut Io<'_>) {
+        let engine = &mut *self.engine;
+        let slots = engine.config.map.slots_of(engine.id);
+        let is_empty = engine.migrations.empty_slots == slots.len();
+        let takeover = Takeover::new(if is_empty { 0..0 } else { slots }, io.elapsed);
+        (engine.takeover, engine.role) = (Some(Box::new(takeover)), Role::CatchingUp);
+        engine.sessions_bound = 0;
+        self.call_edges(io);
+        if self.engine.feature_level >= crate::levels::SUCCESSION {
+            io.send_to_replica(None, self.engine.term, ToReplica::NewLeader);
+        }
+        self.continue_takeover(io);
+    }
+
+    /// Does what is due, at the end of a run of messages.
+    #[cold]
+    pub(crate) fn continue_takeover(&mut self, io: &mut Io<'_>) {
+        self.ask_replicas(io);
+        if !self.engine.is_leading() && self.engine.may_lead(io) {
+            self.begin_leading(io);
+        }
+        if self.engine.is_leading() && !self.in_slice(io, Self::continue_urgent) {
+            self.engine.recover_later(io);
+        }
+        self.engine.edges.send_pulls(self.engine.term, io);
+        let Some(takeover) = &self.engine.takeover else { return };
+        let is_free = self.engine.pipeline.is_committed(takeover.batch) && self.engine.are_claims_committed();
+        let has_work = self.engine.is_leading() && (!takeover.idle.is_empty() || takeover.is_through());
+        if (is_free && (has_work || self.engine.may_read_on())) || takeover.replicas.has_next_query() {
+            self.engine.recover_later(io);
+        }
+    }
+
+    /// Does the next slice of the background work, unless the last one is not committed.
+    pub(super) fn takeover_slice(&mut self, io: &mut Io<'_>) {
+        let takeover = self.engine.takeover.as_ref();
+        if !takeover.is_some_and(|it| self.engine.pipeline.is_committed(it.batch)) {
+            return;
+        }
+        if self.engine.may_read_on() {
+            self.engine.read_on(io);
+        }
+        if self.engine.is_leading() {
+            let before = self.engine.pipeline.waits_for(None);
+            self.in_slice(io, Self::continue_idle);
+            let after = self.engine.pipeline.waits_for(None);
+            if let Some(takeover) = self.engine.takeover.as_mut().filter(|_| after != before) {
+                takeover.batch = after;
             }
-            let (row, leaders) = (&self.engine.copies.row, &mut catching_up.former_leaders);
-            let here = KnownHere {
-                carried_over: &self.engine.carried_over,
-                copies: &self.engine.held_copies,
-                row,
-                is_holder: row.holder().is_some_and(|it| it.node == self.engine.config.node),
-            };
-            let known = leaders.attachment(id, &found, here);
-            // The device has not been told of its resumption.
-            let is_as_in_row = row.admits_row_of(found.row.tenure, leaders.has_all_copies(here));
-            let has_presence = found.row.presence.is_some();
-            let session = unattached(id, *found, io.elapsed);
-            let known = known.or_else(|| {
-                is_as_in_row.then(|| Attachment {
+        }
+    }
+
+    /// Repeats a step while it finds work, for one slice. Returns whether it has come to the end.
+    fn in_slice(&mut self, io: &mut Io<'_>, step: fn(&mut Self, &mut Io<'_>) -> bool) -> bool {
+        let (rows, mut work, mut steps) = (Counted::new(io.rows), 0, 0);
+        let io = &mut io.reading(&rows);
+        while work + rows.read() < SLICE && steps < self.engine.config.recovery_slice {
+            let outputs = io.out.len();
+            if !step(self, io) {
+                return true;
+            }
+            (work, steps) = (work + 1 + 2 * work_of(&io.out[outputs..]), steps + 1);
+        }
+        false
+    }
+
+    fn continue_urgent(&mut self, io: &mut Io<'_>) -> bool {
+        match self.engine.takeover.as_ref().and_then(|it| it.urgent.front().cloned()) {
+            Some(name) => self.continue_account(&name, io),
+            None => self.continue_lanes(io),
+        }
+    }
+
+    fn continue_idle(&mut self, io: &mut Io<'_>) -> bool {
+        let Some(takeover) = &mut self.engine.takeover else {
+            return false;
+        };
+        if let Some(name) = takeover.idle.front().cloned() {
+            return self.continue_account(&name, io);
+        }
+        if !takeover.is_through() {
+            return false;
+        }
+        if !takeover.lanes.is_empty() {
+            return self.continue_lanes(io);
+        }
+        match takeover.after_pass.pop_front() {
+            Some(work) => self.evaluate_work(work, io),
+            None => self.end_takeover(io),
+        }
+        true
+    }
+
+    /// Takes the next step for the first account of a queue: takes it up, evaluates one work, or lets it go. Returns `false`
+    /// if the account has to wait for the commit of a [claim](Engine::claim_edge).
+    fn continue_account(&mut self, name: &Arc<str>, io: &mut Io<'_>) -> bool {
+        if !self.engine.claim_edges_of(name, io) {
+            return false;
+        }
+        let Some(takeover) = &mut self.engine.takeover else {
+            return false;
+        };
+        let waiting = takeover.accounts.get_mut(name);
+        let Some(waiting) = waiting.filter(|it| !(it.sessions.is_empty() && it.work.is_empty())) else {
+            takeover.urgent.pop_front_if(|first| first == name);
+            takeover.idle.pop_front_if(|first| first == name);
+            if let Some(done) = takeover.accounts.remove(name) {
+                done.ids.iter().for_each(|id| drop(takeover.by_session.remove(id)));
+                if done.was_missed && self.engine.sessions_of_account(name).any(Session::is_attached) {
+                    self.services().account_wakes(&done.account, io);
+                    self.perform_ready(io);
+                }
+            }
+            return true;
+        };
+        takeover.current = Some(Arc::clone(name));
+        if !waiting.sessions.is_empty() {
+            let (account, sessions) = (waiting.account.clone(), std::mem::take(&mut waiting.sessions));
+            self.take_up(&account, sessions, io);
+        } else if let Some(work) = waiting.work.pop_front() {
+            takeover.works -= 1;
+            self.evaluate_work(work, io);
+        }
+        if let Some(takeover) = &mut self.engine.takeover {
+            takeover.current = None;
+        }
+        true
+    }
+
+    /// Puts the sessions of an account into memory, and does the work that former terms have left for them.
+    fn take_up(&mut self, account: &BareJid, sessions: Vec<Found>, io: &mut Io<'_>) {
+        #[cfg(feature = "testkit")]
+        self.engine.check_not_missed(account.as_str());
+        let row = self.engine.account(account, io).ok().flatten().unwrap_or_default();
+        let inserted = Vec::from_iter(sessions.into_iter().filter_map(|it| self.insert_found(it, &row, io)));
+        for (index, _) in &inserted {
+            self.services().session_taken_up(*index, io);
+        }
+        for (index, next) in inserted {
+            match next {
+                Next::Nothing => {}
+                Next::Continue(was_lost) => self.continue_session(account, index, was_lost, io),
+                Next::LoseSocket => self.socket_lost(index, io),
+                Next::Detach => self.detach_adopted(index, Some(Cause::EdgeLost), io),
+                Next::GiveUp => self.give_up_session(index, io),
+            }
+        }
+    }
+
+    fn insert_found(&mut self, mut found: Found, row: &AccountRow, io: &mut Io<'_>) -> Option<(SessionIndex, Next)> {
+        let (id, edge, was_lost) = (found.id, found.edge(), found.is_lost());
+        let (state, has_presence) = (
+            std::mem::replace(&mut found.state, State::Unknown),
+            found.row.presence.is_some(),
+        );
+        if matches!(state, State::Asking) && found.row.detached_until == 0 {
+            // The connection does not know the session yet, so nothing can be delivered until it repeats its request.
+            let timeout = self.engine.config.limits.asking_timeout.as_micros();
+            found.row.detached_until = io.now.0 + u64::try_from(timeout).unwrap_or(u64::MAX / 2);
+        }
+        let is_described = matches!(state, State::Attached(_) | State::Orphaned(_) | State::Known(_));
+        self.engine.carried_over.taken_up(id, is_described);
+        let identity = SessionIdentity::of(row.identity.clone()).with(found.row.grant.as_deref());
+        let (mut session, known, next) = match state {
+            State::Attached(it) => (self.engine.attached(found, *it, io), None, Next::Continue(was_lost)),
+            State::Orphaned(it) => (self.engine.attached(found, *it, io), None, Next::LoseSocket),
+            _ if found.row.detached_until != 0 => (unattached(found, io), None, Next::Nothing),
+            State::Known(attachment) => (unattached(found, io), Some(*attachment), Next::Detach),
+            State::AsInRow => {
+                let session = unattached(found, io);
+                let attachment = Attachment {
                     presence: session.presence.clone().filter(|_| has_presence),
                     ..session.attachment([])
-                })
-            });
-            self.take_up(session, known, io);
-        }
-        self.engine.recover_later(io);
-    }
-
-    /// Adds a session without a socket, and queues its ending if it has had one. Some replica may have `known` its counters.
-    fn take_up(&mut self, session: Session, known: Option<Attachment>, io: &Io<'_>) {
-        let (id, until, known) = (
-            session.id,
-            session.detached_until(),
-            known.filter(|_| session.is_resumable()),
-        );
-        let index = self.engine.sessions.insert(session, io.elapsed);
-        let ending = match (until, known) {
-            (Some(until), _) => return self.engine.sessions.ends_at(index, until),
-            (None, Some(attachment)) => {
-                for delivery in &attachment.unreleased {
-                    // Stanzas that are accepted from now on get later stamps.
-                    self.engine.advance_clock(delivery.at.0);
-                }
-                self.adopt(index, attachment, io);
-                Ending::Adopted(id)
+                };
+                (session, Some(attachment), Next::Detach)
             }
-            (None, None) => {
-                if let Some(drain) = self.engine.sessions.drain_mut(index) {
-                    drain.detached_until = Some(u64::MAX);
-                }
-                Ending::Unattached(id)
-            }
+            _ => (unattached(found, io), None, Next::GiveUp),
         };
-        self.engine.queue_endings([(Subject::Session(id), ending)]);
+        (session.blocks, session.uses, session.identity) = (row.blocks, row.uses.unwrap_or_default(), identity);
+        // An edge attaches the presence as the device wrote it.
+        if let Some(hash) = &row.avatar {
+            session.presence = session.presence.take().map(|it| avatar::with_hash(it, hash));
+        }
+        if matches!(next, Next::Continue(_)) {
+            self.engine.spare(edge, session.conn);
+            self.engine.expose_attached(&session, io);
+        }
+        let until = session.detached_until();
+        let index = self.engine.sessions.insert(session, io.elapsed);
+        if let Some(until) = until {
+            self.engine.sessions.ends_at(index, until);
+        }
+        match known {
+            Some(attachment) => Some((self.adopt(index, attachment, io)?, next)),
+            None => Some((index, next)),
+        }
     }
 
-    /// Begins to lead, with the unfinished work of former terms.
-    fn take_over(&mut self, caught_up: CatchingUp, io: &mut Io<'_>) {
-        self.engine.take_over_copying(io);
+    /// Starts the backlog of a session that its edge has attached.
+    fn continue_session(&mut self, account: &BareJid, index: SessionIndex, was_lost: bool, io: &mut Io<'_>) {
+        let engine = &mut *self.engine;
+        let Some(session) = engine.sessions.get(index) else {
+            return;
+        };
+        let (id, takes_bare, mut transaction) = (session.id, session.takes_bare(), Transaction::of(account));
+        transaction
+            .effects
+            .extend(session.drain.as_ref().map(|_| Effect::Read(id)));
+        engine.capabilities.inherit(session);
+        if was_lost {
+            transaction.put(session_key(account, id), &session.row());
+            engine.session_connected(&mut transaction, index, Arrival::Resumed, io);
+        }
+        if takes_bare && engine.stored_count(&mut transaction, account, io).messages > 0 {
+            engine.expect_stored(&mut transaction, index);
+        }
+        engine.pause_inherited_queue(index);
+        engine.protect(index, io);
+        self.finish(transaction, io);
+    }
+
+    /// Begins to lead, with the unfinished work that former terms have left for the shard as a whole.
+    fn begin_leading(&mut self, io: &mut Io<'_>) {
+        self.engine.role = Role::Leading;
         self.engine.begin_migrations(io);
+        self.engine.take_over_copying(io);
         self.engine.begin_copies(io);
-        let limits = &self.engine.config.limits;
-        if self.engine.sessions.len() > 0 {
+        if self.engine.term > (Term { term: 1, round: 0 }) || self.engine.split.terms_before() > 0 {
+            let limits = &self.engine.config.limits;
             self.engine.revocations.begin(io.elapsed + limits.forward_timeout_max());
         }
         if !self.engine.alone {
@@ -114,68 +274,94 @@ impl<H: Hooks> Router<'_, H> {
         self.engine.read_access_lists(io);
         self.begin_metering(io);
         self.engine.announce_leading(io);
-        self.continue_endings(io);
-        for index in caught_up.regained {
-            let Some(session) = self.engine.sessions.get(index) else {
-                continue;
-            };
-            let account = session.full.bare();
-            let mut transaction = Transaction::of(&account);
-            transaction.put(session_key(&account, session.id), &session.row());
-            self.engine
-                .session_connected(&mut transaction, index, Arrival::Resumed, io);
-            self.finish(transaction, io);
-        }
-        for (full, unreleased) in caught_up.left {
-            self.left_at_edge(&full, unreleased, io);
-        }
-        self.end_in_slices([(Subject::Term, Ending::TakenOver)], io);
-        for replica in caught_up.former {
-            self.report_safe(replica, io);
-        }
-        for (account, session) in caught_up.unavailables {
-            self.repeat_unavailable(&account, session, io);
-        }
         self.engine.capabilities.begin(io.elapsed);
+        for component in self.engine.own_components() {
+            self.take_up_component(&component, io);
+        }
         self.engine.load_departing(io);
         self.services().begin_term(io);
-        let unheard = self.engine.unheard.edges.clone();
-        self.engine
-            .begin_sweep(Lost::InheritedExcept(unheard), caught_up.asking);
-        self.sweep_slice(io);
+        self.settle_edges(io);
         self.send_outboxes(io);
         self.engine.hold_results_again(io);
-        self.start_backlogs(io);
-        for (edge, attach) in caught_up.late.into_iter().flatten() {
-            self.edge_message(edge, attach, io);
-        }
-        for edge in caught_up.dead {
-            self.edge_died(edge, io);
+    }
+
+    /// Takes up a component at once: any step may send it a stanza, and it cannot resume a session, so it needs no claim.
+    fn take_up_component(&mut self, domain: &BareJid, io: &mut Io<'_>) {
+        let takeover = self.engine.takeover.as_mut();
+        if let Some(waiting) = takeover.and_then(|it| it.accounts.get_mut(domain.as_str())) {
+            let sessions = std::mem::take(&mut waiting.sessions);
+            self.take_up(domain, sessions, io);
         }
     }
 
-    /// Starts the next slice of the backlogs that a former term has left.
-    pub(crate) fn start_backlogs(&mut self, io: &mut Io<'_>) {
-        let slice = self.engine.backlogs.len().min(self.engine.config.recovery_slice);
-        for (id, effect) in Vec::from_iter(self.engine.backlogs.drain(..slice)) {
-            let sessions = &self.engine.sessions;
-            if let Some(session) = sessions.find(id).and_then(|index| sessions.get(index)) {
-                let mut transaction = Transaction::of(&session.full.bare());
-                transaction.cause(effect);
-                self.finish(transaction, io);
+    /// All accounts are awake. Former leaders and holders may drop their state once that is committed and copied.
+    fn end_takeover(&mut self, io: &mut Io<'_>) {
+        let Some(takeover) = self.engine.takeover.take() else {
+            return;
+        };
+        let time = io.elapsed.saturating_sub(takeover.began);
+        io.out.push(Output::Count(Event::TakenOver(time)));
+        self.engine.copies_taken_over(io);
+        self.keep_until_committed();
+        for former in takeover.replicas.former {
+            self.report_safe(former, io);
+        }
+        self.settle_edges(io);
+        self.tick_returning(io);
+    }
+}
+
+impl Engine {
+    /// Whether the shard can announce that it leads. It waits for its components. If edges attach all at once, it waits for all
+    /// sessions, since the frames of an older edge could overtake their attachments.
+    fn may_lead(&mut self, io: &Io<'_>) -> bool {
+        if !self.edges.lazy.xmpp {
+            return (self.takeover.as_ref()).is_some_and(|it| it.has_read_all() && it.incomplete == 0);
+        }
+        let mut is_complete = true;
+        for domain in self.own_components() {
+            if !self.wake_account(domain.as_str(), io) {
+                let waiting = self.takeover.as_ref().and_then(|it| it.accounts.get(domain.as_str()));
+                is_complete &= waiting.is_none_or(|it| it.is_complete());
             }
         }
-        match self.engine.backlogs.is_empty() {
-            true => self.engine.backlogs.shrink_to_fit(),
-            false => self.engine.recover_later(io),
+        is_complete
+    }
+
+    fn own_components(&self) -> Vec<BareJid> {
+        let domains = self.config.components.iter().map(|component| &component.domain);
+        let own = domains.filter(|domain| self.config.shard_of(domain.as_str()) == self.id);
+        own.cloned().collect()
+    }
+
+    /// Claims the edges that hold resumable sessions of a waiting account. Returns whether those claims are committed.
+    fn claim_edges_of(&mut self, account: &str, io: &mut Io<'_>) -> bool {
+        let waiting = self.takeover.as_ref().and_then(|it| it.accounts.get(account));
+        let sessions = waiting.into_iter().flat_map(|it| &it.sessions);
+        let attached = sessions.filter(|found| found.is_resumable() && matches!(found.state, State::Attached(_)));
+        let edges = Vec::from_iter(attached.map(Found::edge));
+        edges.iter().for_each(|edge| self.claim_edge(*edge, io));
+        edges.is_empty() || self.are_claims_committed()
+    }
+
+    /// A session as its edge has attached it.
+    fn attached(&self, found: Found, attachment: Attachment, io: &Io<'_>) -> Session {
+        let (edge, queue) = (found.edge(), queue_prefix(&found.full, found.id));
+        let managed = found.row.managed.map(|managed| Box::new(managed.known_again()));
+        let has_queue = !self.scan_or_log(&queue, &queue, 1, io).is_empty();
+        Session {
+            handed_over: found.row.handed_over,
+            bound_at: found.row.bound_at,
+            drain: has_queue.then(|| Box::new(Drain::inherited())),
+            ..Session::attached(edge, attachment, managed, io.elapsed)
         }
     }
 }
 
 /// A session that no edge holds: detached, lost, or bound by a connection that will repeat its request.
-fn unattached(id: SessionId, found: Found, elapsed: Duration) -> Session {
+fn unattached(found: Found, io: &Io<'_>) -> Session {
     let (edge, conn) = (found.edge(), found.conn());
-    let Found { full, row, account, .. } = found;
+    let Found { id, full, row, .. } = found;
     let base = row.managed.as_ref().map_or(0, |managed| managed.delivery_base);
     let detached = (row.detached_until != 0).then_some(row.detached_until);
     let presence = row.presence.and_then(|presence| Stanza::decode(presence).ok());
@@ -185,8 +371,7 @@ fn unattached(id: SessionId, found: Found, elapsed: Duration) -> Session {
     let presence = presence.or_else(|| detached.is_none().then(lost)).map(Arc::new);
     let mut outbound = Outbound::after(row.released, base, row.acknowledged);
     outbound.resume_after(row.last);
-    let given = Repeats::of(row.given.iter().map(OriginRow::origin), elapsed);
-    let mut session = Session {
+    Session {
         id,
         full,
         edge,
@@ -202,12 +387,10 @@ fn unattached(id: SessionId, found: Found, elapsed: Duration) -> Session {
         identity: SessionIdentity::default(),
         handed_over: row.handed_over,
         bound_at: row.bound_at,
-        given,
+        given: Repeats::of(row.given.iter().map(OriginRow::origin), io.elapsed),
         drain: Some(Box::new(Drain {
             detached_until: detached,
             ..Drain::inherited()
         })),
-    };
-    account.apply_to(&mut session);
-    session
+    }
 }

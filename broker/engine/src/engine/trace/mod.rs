@@ -120,7 +120,7 @@ impl Engine {
     pub fn trace_outputs(&mut self, outputs: &[Output], now: Timestamp, elapsed: Duration) {
         self.traces.retain(|trace| elapsed < trace.polled + POLL_TIMEOUT);
         for trace in &mut self.traces {
-            let indexes = self.sessions.of_account(trace.jid.bare_str()).iter();
+            let indexes = self.sessions.of_account_if_awake(trace.jid.bare_str()).iter();
             let sessions = indexes.filter_map(|index| self.sessions.get(*index));
             let traced = sessions.filter(|session| trace.jid.is_bare() || trace.jid.as_str() == session.full.as_str());
             let connections: Vec<_> = traced.map(|session| (session.edge, session.conn)).collect();

@@ -583,14 +583,14 @@ impl Evaluator {
         }
     }
 
-    /// Edges that are known to be dead are not waited for. Nor is the next tick, if one is not heard.
+    /// Edges that are known to be dead are not waited for. Nor is the next tick, if no node hears one.
     fn await_edges(&mut self, edges: &[EdgeId]) {
         for edge in edges {
             if self.around.router.is_dead(*edge) {
                 self.step(|shard, io| shard.edge_died(*edge, io));
             }
         }
-        if !self.shard.is_leading() && !edges.iter().all(|edge| self.around.router.may_live(*edge)) {
+        if edges.iter().any(|edge| self.around.router.is_absent(*edge)) {
             self.tick();
         }
     }

@@ -18,6 +18,7 @@ use crate::domains::{DomainAnswer, DomainRequest};
 use crate::engine::account::registration::keys::{KeyCommand, RegistrationKey};
 use crate::engine::hooks::{Cause, ClientIndex, Clients, Nodes, Streams as _};
 use crate::engine::lifecycle::endings::Ending;
+use crate::engine::terms::waiting::Work;
 use crate::engine::{
     Effect, Engine, Findings, HeldToken, Hooks, Inspect, Io, Output, Phase, Restore, Router, TraceStep, Transaction,
 };
@@ -300,6 +301,9 @@ impl<H: Hooks> Router<'_, H> {
             let result = Administered::Unavailable;
             return io.out.push(Output::Administered { ticket, result });
         }
+        let Some(request) = self.engine.unless_postponed(ticket, request, io) else {
+            return;
+        };
         if let Some((account, cause)) = request.ends_clients()
             && self.clients().are_many(account.as_str(), cause, io)
         {
@@ -513,6 +517,38 @@ pub fn version_written(transaction: &mut Transaction, account: &BareJid) -> Opti
 }
 
 impl Engine {
+    /// Returns an operator's request, unless it has to wait until the accounts whose sessions it concerns are awake.
+    fn unless_postponed(&mut self, ticket: u64, request: Administer, io: &Io<'_>) -> Option<Administer> {
+        if self.are_all_awake() {
+            return Some(request);
+        }
+        let work = |request| Work::Administer(ticket, Box::new(request));
+        let gateways = self.config.gateway_account();
+        let accounts: Vec<&str> = match &request {
+            Administer::Sessions { account: None, .. }
+            | Administer::Inspect(Inspect::KeepUnconfirmed(_))
+            | Administer::Domain(_)
+            | Administer::Rules(_) => {
+                self.queue_after_pass(work(request));
+                return None;
+            }
+            // No other account that a restore concerns has sessions.
+            Administer::Restore(_) => gateways.iter().map(BareJid::as_str).collect(),
+            Administer::Import { accounts, .. } => accounts.iter().map(|it| it.jid.as_str()).collect(),
+            Administer::Inspect(Inspect::Session(full) | Inspect::SessionsAt(full)) => {
+                full.split('/').take(1).collect()
+            }
+            Administer::Send(stanza) | Administer::Pubsub(stanza) => stanza.to.iter().map(Jid::bare_str).collect(),
+            Administer::Trace { jid, .. } => vec![jid.bare_str()],
+            request => request.account().into_iter().map(BareJid::as_str).collect(),
+        };
+        let Some(account) = self.wake_accounts(accounts.into_iter(), io).map(str::to_owned) else {
+            return Some(request);
+        };
+        self.queue_work(&account, work(request));
+        None
+    }
+
     /// Records whether the account blocks any address. The flag is in the account's row, which is read for every login
     /// and every stanza to the account.
     pub(crate) fn note_blocks(&self, transaction: &mut Transaction, account: &BareJid, any: bool, io: &Io<'_>) {

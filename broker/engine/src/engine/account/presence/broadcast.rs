@@ -13,6 +13,7 @@ use crate::engine::account::{delivery, last_activity, presence};
 use crate::engine::foreign::Outgoing;
 use crate::engine::hooks::{ClientIndex, Nodes};
 use crate::engine::session::Session;
+use crate::engine::terms::waiting::Work;
 use crate::engine::{
     Departure, Effect, Engine, Hooks, Io, PendingBroadcast, Router, Service, SessionIndex, Transaction,
 };
@@ -183,13 +184,26 @@ impl<H: Hooks> Router<'_, H> {
         }
     }
 
+    /// Takes a broadcast from a shard, which may be this one. Then `pending` may wait for it.
+    pub(crate) fn broadcast_arrives(
+        &mut self,
+        from: ShardId,
+        broadcast: PresenceBroadcast,
+        pending: Option<PendingBroadcast>,
+        io: &mut Io<'_>,
+    ) {
+        if self.engine.takeover.is_some() {
+            return self.admit_from_shard(from, Work::presence(from, broadcast, pending), io);
+        }
+        let number = broadcast.number;
+        self.deliver_broadcast(broadcast, io);
+        self.acknowledge_broadcast((from, number), pending, io);
+    }
+
     /// Delivers a presence to its recipients in this shard, and answers its probes.
-    pub(crate) fn broadcast_arrives(&mut self, from: ShardId, broadcast: PresenceBroadcast, io: &mut Io<'_>) {
+    pub(crate) fn deliver_broadcast(&mut self, broadcast: PresenceBroadcast, io: &mut Io<'_>) {
         let PresenceBroadcast {
-            number,
-            presence,
-            to,
-            probes,
+            presence, to, probes, ..
         } = broadcast;
         let Some(sender) = presence.from.clone() else { return };
         for to in to {
@@ -231,6 +245,18 @@ impl<H: Hooks> Router<'_, H> {
             let mut transaction = Transaction::of(&account);
             self.probed(&mut transaction, &account, &sender, io);
             self.finish(transaction, io);
+        }
+    }
+
+    /// All recipients in this shard have the broadcast with that number.
+    pub(crate) fn acknowledge_broadcast(
+        &mut self,
+        (from, number): (ShardId, u64),
+        pending: Option<PendingBroadcast>,
+        io: &mut Io<'_>,
+    ) {
+        if let Some(pending) = pending {
+            self.engine.broadcast_done(pending, io);
         }
         if from != self.engine.id {
             let message = ToPeer::Acknowledged { number };

@@ -90,7 +90,7 @@ impl Engine {
         let type_ = ended.map_or(PresenceType::Available, |_| PresenceType::Unavailable);
         let presence = Arc::new(Stanza::presence(type_, []).with_from(full));
         let mut to = self.unavailable_recipients(&account, true, Vec::new(), io);
-        if !self.sessions.of_account(account.as_str()).is_empty() {
+        if !self.wake_account(account.as_str(), io) || !self.sessions.of_account(account.as_str()).is_empty() {
             to.push(Jid::from(&account));
         }
         let noted = ended.filter(|_| !self.alone);

@@ -19,7 +19,7 @@ use heronry_xmpp::jid::BareJid;
 pub struct RegistrationEffect {
     /// The account or issuer that carries it out.
     #[prost(string, tag = "1")]
-    to: String,
+    pub(crate) to: String,
     #[prost(oneof = "Action", tags = "2, 3, 4, 5")]
     action: Option<Action>,
 }
