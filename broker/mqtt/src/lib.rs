@@ -77,6 +77,8 @@ pub enum Task {
     PauseLines,
     /// The connections of an account end; the text is for metrics.
     Expel(BareJid, &'static str),
+    /// The pass over the connections of former terms goes on.
+    Inherit,
     /// The queued ending of this client is carried out.
     End(std::sync::Arc<str>, Cause),
     /// The ends of the next clients of an account are queued.

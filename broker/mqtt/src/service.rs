@@ -112,6 +112,7 @@ impl Service for MqttService<'_> {
             Task::WillReturned(client, will) => self.will_is_published(&client, will, io),
             Task::Page(page) => self.deliver_page(*page, io),
             Task::Expel(account, why) => self.disconnect_clients(&account.into(), why, io),
+            Task::Inherit => self.inherit_slice(io),
             Task::End(client, cause) => self.end_client(&client, cause, io),
             Task::EndNext(rest) => self.end_next_clients(rest, io),
             Task::Recall(digest, from) => self.recall_slice(digest, &from, io),

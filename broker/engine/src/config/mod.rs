@@ -356,8 +356,8 @@ pub struct Limits {
     /// dead. An edge that is heard is waited for until it has attached nothing for `forward_timeout`.
     #[serde(with = "units::Time")]
     pub attach_timeout: Duration,
-    /// How long a session whose connection has not heard of it yet waits for that connection to ask again. A new leader also
-    /// ends the MQTT connections that have not resumed when none has for so long.
+    /// How long a session whose connection has not heard of it yet waits for that connection to ask again. Below feature
+    /// level 31, a new leader also ends the MQTT connections that have not resumed when none has for so long.
     #[serde(with = "units::Time")]
     pub asking_timeout: Duration,
     /// How long the answer to a stanza that wrote something is kept, for an edge that sends it again.

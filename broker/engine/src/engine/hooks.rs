@@ -265,6 +265,12 @@ pub trait Clients {
     /// An edge is gone with its sockets. A sweep ends its clients.
     fn edge_died(&mut self, edge: EdgeId);
 
+    /// The busy connections of an edge have resumed and repeated their requests; its others are idle. May queue endings.
+    fn edge_answered(&mut self, edge: EdgeId, io: &mut Io<'_>);
+
+    /// An edge does not have these connections. Queues the ends of those that are of clients.
+    fn gone(&mut self, edge: EdgeId, conns: &[Conn]);
+
     /// Queues the ends of those among `limit` connected clients, beginning at the name `from`, that the sweep ends. Returns the name of the
     /// next client.
     fn sweep(

@@ -212,6 +212,7 @@ pub struct Engine {
     is_pass_held: bool,
     /// How far each edge has attached in this term.
     edges: terms::attach::Edges,
+    taken_for_dead: terms::clients::TakenForDead,
     /// The edges that are in a round of their own.
     returning: std::collections::BTreeMap<crate::link::EdgeId, terms::returning::Round>,
     /// The notification interests of devices (XEP-0115).
@@ -303,6 +304,7 @@ impl Engine {
             takeover: None,
             is_pass_held: false,
             edges: terms::attach::Edges::default(),
+            taken_for_dead: Default::default(),
             returning: Default::default(),
             capabilities: Capabilities::default(),
             components: Components::default(),

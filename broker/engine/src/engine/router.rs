@@ -240,7 +240,10 @@ impl<H: Hooks> Router<'_, H> {
             ToShard::Federation { conn, report } => self.engine.stream_reported(edge, conn, *report, io),
             ToShard::Attach { sessions, asking, last } => self.attach(edge, (sessions, asking), last, io),
             ToShard::Answered(call) => self.edge_answered(edge, call, io),
-            ToShard::Gone(conns) => self.engine.connections_gone(edge, &conns, io),
+            ToShard::Gone(conns) => {
+                self.engine.connections_gone(edge, &conns, io);
+                self.clients_are_gone(edge, &conns, io);
+            }
         }
     }
 
@@ -383,6 +386,7 @@ impl<H: Hooks> Router<'_, H> {
     /// See `Shard::edge_died`.
     pub fn edge_died(&mut self, edge: EdgeId, io: &mut Io<'_>) {
         self.engine.returning.remove(&edge);
+        self.engine.taken_for_dead.insert(edge);
         if matches!(self.engine.role, Role::CatchingUp | Role::Leading) {
             self.engine.give_up_edge(edge, io.elapsed);
             self.settle_edges(io);
@@ -391,6 +395,7 @@ impl<H: Hooks> Router<'_, H> {
 
     /// Ends the connections of a dead edge.
     pub(super) fn bury_edge(&mut self, edge: EdgeId, io: &mut Io<'_>) {
+        self.engine.taken_for_dead.insert(edge);
         self.engine.holder_may_have_died(edge, io);
         self.engine.federation.edge_died(edge);
         self.engine.resumptions.edge_died(edge);

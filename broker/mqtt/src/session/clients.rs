@@ -30,6 +30,8 @@ pub(super) struct Clients {
     read: RefCell<BTreeMap<Box<str>, Box<Woken>>>,
     /// The sessions that this step has ended. Their rows are there until the transaction is finished.
     ended: BTreeSet<Box<str>>,
+    /// Those that this step has woken only to hear that they are still connected.
+    dozing: Vec<Box<str>>,
     /// How many this step has added, and how many of them from their rows.
     added: usize,
     woken: u64,
@@ -110,6 +112,20 @@ impl Clients {
     /// Whether the client is awake and passes the test.
     pub(super) fn is_awake_and(&self, name: &str, test: impl FnOnce(&Client) -> bool) -> bool {
         self.if_awake(name).is_some_and(test)
+    }
+
+    /// The clients that are awake, from a name on.
+    pub(super) fn awake_from<'s>(&'s self, from: &str) -> impl Iterator<Item = (&'s str, &'s Client)> + use<'s> {
+        let clients = self.awake.range::<str, _>((Bound::Included(from), Bound::Unbounded));
+        clients.map(|(name, client)| (&**name, &**client))
+    }
+
+    /// Has a client that this step has woken sleep again after it, unless the step uses it once more.
+    pub(super) fn doze(&mut self, name: &str) {
+        if let Some(client) = self.if_awake(name) {
+            client.is_used.set(false);
+            self.dozing.push(name.into());
+        }
     }
 
     /// The clients of an account that are awake.
@@ -238,6 +254,11 @@ impl Mqtt {
             self.sessions.keep_awake(name, *woken);
         }
         self.sessions.new_identities.clear();
+        let mut dozing = std::mem::take(&mut self.sessions.clients.dozing);
+        dozing.retain(|name| {
+            (self.sessions.clients).is_awake_and(name, |it| !it.is_used.get() && self.may_sleep(name, it))
+        });
+        self.let_sleep(&dozing, io);
         let clients = &mut self.sessions.clients;
         clients.ended.clear();
         if let woken @ 1.. = std::mem::take(&mut clients.woken) {
@@ -280,7 +301,11 @@ impl Mqtt {
             .filter(|(name, client)| is_due(client) && self.may_sleep(name, client));
         let idle = Vec::from_iter(idle.take(awake.len() - left).map(|(name, _)| name.clone()));
         self.sessions.clients.hand = round.next().map(|(name, _)| name.clone()).unwrap_or_default();
-        for name in &idle {
+        self.let_sleep(&idle, io);
+    }
+
+    fn let_sleep(&mut self, idle: &[Box<str>], io: &mut Io<'_>) {
+        for name in idle {
             let clients = &mut self.sessions.clients;
             if let Some(client) = clients.awake.remove(name).filter(|client| client.last_id != 0) {
                 clients.last_ids.resize(LAST_IDS, 0);

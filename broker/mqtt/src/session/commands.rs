@@ -41,10 +41,11 @@ impl Sessions {
             let Some(&(name, _, &options)) = of_client.iter().max_by_key(|(.., options)| options.qos) else {
                 continue;
             };
-            let Some(client) = self
-                .read_in(engine, rows, name)
-                .filter(|client| client.state == State::Connected)
-            else {
+            let client = self.read_in(engine, rows, name);
+            if client.as_ref().is_some_and(|client| client.state == State::Inherited) {
+                self.inherited.want(name);
+            }
+            let Some(client) = client.filter(|client| client.state == State::Connected) else {
                 continue;
             };
             if !is_private(unqualified(topic))

@@ -278,7 +278,7 @@ impl MqttService<'_> {
         for (name, recipient) in self.recipients_of(deliver, whom, io)? {
             if qos.min(recipient.qos) == 0
                 && let Some(client) = self.mqtt.sessions.read(self.engine, name, io)
-                && self.mqtt.sessions.splits.reaches(&client)
+                && client.is_reached()
                 // An edge recognizes only the repeats of its own connection. A command is for none that began later.
                 && (!client.may_have_had(deliver.first_sent_in) || deliver.is_command())
             {
@@ -492,7 +492,7 @@ impl MqttService<'_> {
                 let for_many = may_share && is_worth_sharing(message, clients);
                 is_taken |= self.queue_for_client(&mut batch, &permit, row, for_many, io);
             } else if let Some(client) = self.mqtt.sessions.read(self.engine, permit.account(), io)
-                && self.mqtt.sessions.splits.reaches(&client)
+                && client.is_reached()
             {
                 self.engine
                     .defer(client.notice(Notice::Deliver(row.into_delivery(&permit))));

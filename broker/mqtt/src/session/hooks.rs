@@ -129,6 +129,15 @@ impl Clients for MqttService<'_> {
 
     fn edge_died(&mut self, edge: EdgeId) {
         self.mqtt.sessions.credits.remove(&edge);
+        self.mqtt.sessions.inherited.edge_died(edge);
+    }
+
+    fn edge_answered(&mut self, edge: EdgeId, io: &mut Io<'_>) {
+        self.inherit_edge(edge, io);
+    }
+
+    fn gone(&mut self, edge: EdgeId, conns: &[Conn]) {
+        self.lose_connections(edge, conns);
     }
 
     fn sweep(&mut self, sweep: &Sweep, from: &str, limit: usize, io: &Io<'_>) -> Option<String> {

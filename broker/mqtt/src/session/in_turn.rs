@@ -52,7 +52,10 @@ impl MqttService<'_> {
         let next = (connections.len() > limit).then(|| connections.pop()).flatten();
         let lost = connections.iter().filter(|(name, row)| {
             let (awake, (edge, conn)) = (sessions.clients.if_awake(name), row.socket());
-            let state = awake.map_or_else(|| sessions.state_on_waking(row.connection), |client| client.state);
+            let state = awake.map_or_else(
+                || sessions.state_on_waking(row.connection, edge, false),
+                |client| client.state,
+            );
             sweep.ends(edge, conn, state == State::Inherited)
         });
         self.engine
@@ -136,6 +139,7 @@ impl MqttService<'_> {
     }
 }
 
-fn ending(client: &str, cause: Cause) -> (Subject, Ending) {
+/// The queued end of a client.
+pub(super) fn ending(client: &str, cause: Cause) -> (Subject, Ending) {
     ending_of(client, |name| Task::End(name, cause))
 }

@@ -305,36 +305,6 @@ impl MqttService<'_> {
         }
     }
 
-    /// A former leader's connection continues; it has had the queue up to `received`.
-    pub(super) fn resume_client(&mut self, name: &str, received: u64, io: &mut Io<'_>) {
-        if let Some(client) = self.mqtt.sessions.clients.if_awake_mut(name)
-            && client.state == State::Inherited
-        {
-            client.state = State::Connected;
-            if let Some(by) = &mut self.mqtt.sessions.resume_by {
-                // Slow edges are waited for as long as connections go on resuming.
-                *by = io.elapsed + self.engine.config().limits.asking_timeout;
-            }
-            let is_idle = client.queue.is_none() && client.retrieval.is_none() && !client.shares;
-            if client.queue.is_some() {
-                let row = self
-                    .engine
-                    .row_or_log::<SessionRow>(&session_key(self.engine, name), io);
-                client.rewind(received.max(row.map_or(0, |row| row.sent)));
-            }
-            self.await_will(name, io);
-            if !is_idle {
-                // A former leader may have found it busy.
-                self.update_shared_routes(name, true, io);
-                self.send_queue(name, io);
-                self.restart_retrieval(name, io);
-            }
-            self.join_queues(name, io);
-            self.mqtt.sessions.offer_commands(self.engine, name, io);
-            self.want_records(name);
-        }
-    }
-
     /// Ends a client's connection, if it has one.
     pub(super) fn disconnect_client(&mut self, name: &str, ending: Ending, io: &mut Io<'_>) {
         self.keep_in_rows([name], io);
@@ -352,7 +322,7 @@ impl MqttService<'_> {
         };
         client.state = State::Disconnected;
         let (identity, is_restored) = (client.identity.clone(), std::mem::take(&mut client.may_miss_restore));
-
+        self.mqtt.sessions.inherited.forget(client.edge, client.conn);
         let mut transaction = transaction_of(name);
         self.engine.note_confirmed(&mut transaction);
         transaction.cause(client.notice(Notice::Closed(ending.reason.0.into())));
@@ -462,6 +432,7 @@ impl MqttService<'_> {
 
     pub(crate) fn expire_clients(&mut self, io: &mut Io<'_>) {
         self.expire_checks(io);
+        self.inherit_wanted(io);
         self.tick_wills(io);
         self.tick_fleets(io);
         let is_over = |by: &mut std::time::Duration| *by <= io.elapsed && !self.engine.has_long_waits();
@@ -503,11 +474,12 @@ impl MqttService<'_> {
         }
     }
 
-    /// A term begins: connections have `asking_timeout` to resume.
+    /// A term begins: connections have `asking_timeout` to resume, unless idle ones stay silent.
     pub(crate) fn attach_mqtt_clients(&mut self, io: &mut Io<'_>) {
         self.mqtt.sessions.first_stamp = Some(self.engine.stamp(io).0);
         self.begin_term_of_wills(io);
-        self.mqtt.sessions.resume_by = Some(io.elapsed + self.engine.config().limits.asking_timeout);
+        let resume_by = io.elapsed + self.engine.config().limits.asking_timeout;
+        self.mqtt.sessions.resume_by = (!self.engine.are_clients_lazy()).then_some(resume_by);
         self.resume_revocations();
         self.begin_pass(io);
     }

@@ -31,6 +31,7 @@ mod hooks;
 mod identities;
 mod in_turn;
 mod index;
+mod inherited;
 mod inspection;
 mod known;
 mod lifecycle;
@@ -110,6 +111,7 @@ pub struct Sessions {
     inherited_edges: BTreeSet<EdgeId>,
     /// Those of them that held clients with subscriptions to consumers.
     edges_of_members: BTreeSet<EdgeId>,
+    inherited: inherited::Inherited,
     /// Until when connections of a former leader may resume.
     resume_by: Option<Duration>,
     /// When the shard last led without an edge that might still attach, in its microseconds.
@@ -182,7 +184,7 @@ enum State {
     Disconnected,
     /// The row of its connection is being committed.
     Connecting,
-    /// Its connection was a former leader's, and has not resumed.
+    /// Its connection was a former leader's, and is not [known](inherited) to have nothing in flight.
     Inherited,
     Connected,
 }
@@ -224,6 +226,11 @@ impl Client {
 
     fn has_connection(&self) -> bool {
         self.state != State::Disconnected
+    }
+
+    /// Whether it is sent messages with QoS 0. A connection of a former term need not have resumed for that.
+    fn is_reached(&self) -> bool {
+        matches!(self.state, State::Connected | State::Inherited)
     }
 
     /// Whether it has subscriptions, or messages for other members of its groups.

@@ -305,10 +305,14 @@ impl MqttService<'_> {
     pub(crate) fn queue_row_committed(&mut self, queued: Queued, io: &mut Io<'_>) {
         let Queued { client, position, next } = queued;
         let receiver = self.mqtt.sessions.clients.if_awake_mut(&client);
+        let is_inherited = receiver.as_ref().is_some_and(|it| it.state == super::State::Inherited);
         let Some(queue) = receiver.and_then(|client| client.queue.as_mut()) else {
             return;
         };
         queue.committed = queue.committed.max(position.seq);
+        if is_inherited {
+            return self.inherit_connection(&client, io);
+        }
         let has_more = !queue.rowless.is_empty();
         match next.filter(|(after, _)| (*after..position.seq).contains(&queue.cursor.seq)) {
             Some((_, row)) => {

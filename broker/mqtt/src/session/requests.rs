@@ -16,6 +16,11 @@ impl MqttService<'_> {
             action,
         } = request;
         let Some(action) = action else { return };
+        // The roll call leaves no client awake. A busy one resumes before its edge has answered.
+        let sessions = &self.mqtt.sessions;
+        let dozes = matches!(action, Action::Resume(_))
+            && sessions.inherited.has_answered(edge)
+            && sessions.clients.if_awake(&name).is_none();
         let client = self.mqtt.sessions.wake(self.engine, &name, io);
         match (action, client.filter(|client| client.is_at(edge, conn))) {
             (Action::Connect(connect), _) => self.connect_client(edge, conn, &name, *connect, io),
@@ -36,7 +41,12 @@ impl MqttService<'_> {
                 self.say_closed((edge, conn), &name, reason, io);
             }
             (_, None) => {}
-            (Action::Resume(received), _) => self.resume_client(&name, received, io),
+            (Action::Resume(received), _) => {
+                self.resume_client(&name, received, io);
+                if dozes {
+                    self.mqtt.sessions.clients.doze(&name);
+                }
+            }
             (Action::Received(seq), Some(client)) => {
                 client.may_miss_restore = false;
                 self.delivery_received(&name, seq, io);

@@ -8,7 +8,6 @@ use prost::Message;
 
 use super::routing::TICK_EFFECTS;
 use super::subscribing::Scope;
-use super::{Client, State};
 use crate::MqttService;
 use heronry_broker_engine::engine::{Engine, Io, Transaction};
 use heronry_broker_engine::link::ShardId;
@@ -29,13 +28,6 @@ pub(super) struct Splits {
 }
 
 impl Splits {
-    /// Whether a client is sent messages with QoS 0. After a cut, one edge may release the messages that it has kept
-    /// before another has resumed its clients, and no sender would repeat them.
-    pub(super) fn reaches(&self, client: &Client) -> bool {
-        let is_from_before = || self.cuts.last().is_some_and(|(cut, _)| client.connection < *cut);
-        client.state == State::Connected || (client.state == State::Inherited && is_from_before())
-    }
-
     /// The shard in which a connection began, unless that is `here`. Other shards know the frames of the connection by
     /// that shard, so a repeat after a cut has to name it.
     pub(super) fn first_shard(&self, connection: u64, here: ShardId) -> Option<ShardId> {

@@ -138,6 +138,7 @@ impl MqttService<'_> {
         *room -= names.len();
         for name in names {
             self.mqtt.sessions.wake(self.engine, &name, io);
+            self.inherit_connection(&name, io);
             if kind == Kind::Queued {
                 self.mqtt.sessions.unfinished.queued.insert(name.into());
             }

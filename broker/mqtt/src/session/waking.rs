@@ -11,6 +11,7 @@ use heronry_broker_engine::engine::{Engine, Io, Transaction};
 use heronry_broker_engine::identity::SessionIdentity;
 use heronry_broker_engine::link::mqtt::peer::account_of;
 use heronry_broker_engine::link::mqtt::{Options, queue};
+use heronry_broker_engine::link::{EdgeId, NodeId};
 use heronry_broker_engine::rows::{read_row, unreadable};
 use heronry_broker_engine::tables::Table;
 use heronry_broker_engine::tables::mqtt::{QueueRow, SessionRow};
@@ -29,9 +30,11 @@ pub(super) struct Woken {
 }
 
 impl Sessions {
-    /// The state in which a session wakes whose connection began at this time.
-    pub(super) fn state_on_waking(&self, connection: u64) -> State {
-        match self.first_stamp.is_some_and(|first| connection > first) {
+    /// The state in which a session wakes whose connection began at this time. One of a former term has to resume if its
+    /// edge has not [answered](super::inherited), or if it has work: a queue, a retrieval, a consumer or a shared subscription.
+    pub(super) fn state_on_waking(&self, connection: u64, edge: EdgeId, has_work: bool) -> State {
+        let is_of_term = self.first_stamp.is_some_and(|first| connection > first);
+        match is_of_term || (!has_work && self.inherited.has_answered(edge)) {
             true => State::Connected,
             false => State::Inherited,
         }
@@ -51,8 +54,13 @@ impl Sessions {
             ..Client::default()
         };
         read_ends_of_queue(&mut client, engine, rows, name)?;
+        let edge = EdgeId {
+            node: NodeId(row.edge_node),
+            start: row.edge_start,
+        };
+        let has_work = client.queue.is_some() || client.shares || summary.awaiting > 0 || summary.to_consumers > 0;
         let state = match row.left_at {
-            0 => self.state_on_waking(row.connection),
+            0 => self.state_on_waking(row.connection, edge, has_work),
             _ => State::Disconnected,
         };
         client.follow(&row, state);
@@ -163,7 +171,8 @@ impl Mqtt {
                 .as_ref()
                 .is_none_or(|queue| queue.is_in_rows() && !client.shares),
             state => {
-                state == sessions.state_on_waking(client.connection)
+                state == sessions.state_on_waking(client.connection, client.edge, client.shares)
+                    && !sessions.inherited.is_pulled(client)
                     && (client.queue.is_none() && client.retrieval.is_none())
                     && !(client.shares || client.is_silent || client.may_miss_restore || sessions.consuming.has(name))
             }

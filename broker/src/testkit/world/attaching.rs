@@ -122,9 +122,12 @@ impl World {
     pub(super) fn leading(&mut self, place: usize, shard: ShardId) {
         let Some(edge) = &self.edges[place] else { return };
         let (slots, is_lazy) = (edge.map.slots_of(shard), edge.attaching.lazy.contains(&shard));
-        let mut conns = self.conns(place);
-        conns.retain(|conn| !edge.attaching.silent.contains_key(conn));
-        for conn in conns {
+        let attached = edge
+            .connections
+            .iter()
+            .filter(|(conn, _)| !edge.attaching.silent.contains_key(conn));
+        let attached = attached.filter(|(_, socket)| socket.connection.is_in(&slots));
+        for conn in Vec::from_iter(attached.map(|(conn, _)| *conn)) {
             self.with_connection(place, conn, |connection, io| connection.leading(&slots, io));
             self.feed(place, conn);
         }

@@ -18,6 +18,9 @@ impl World {
         self.cut_off = Some(edge);
         for shard in 0..self.hosts.len() {
             self.with_shard(shard, |shard, io| shard.edge_died(edge, io));
+            for follower in self.followers(shard) {
+                self.with_replica(shard, Some(follower), |shard, io| shard.edge_died(edge, io));
+            }
         }
     }
 

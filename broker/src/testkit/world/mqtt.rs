@@ -151,6 +151,16 @@ impl World {
         }
     }
 
+    /// An edge drops a client's connection and tells no shard, as one of an earlier version did after a time-out.
+    pub fn lose_connection_of(&mut self, number: usize) {
+        let client = &mut self.clients[number];
+        let (edge, socket) = (client.edge.take().expect("a socket"), client.sockets);
+        let (place, conn) = self
+            .socket_of(edge, FIRST_CLIENT + number, socket)
+            .expect("a connection");
+        self.edges[place].as_mut().expect("an edge").connections.remove(&conn);
+    }
+
     pub(super) fn mqtt_arrives(&mut self, number: usize, parcel: Parcel) {
         let current = self.clients[number].edge.map(|_| self.clients[number].sockets);
         match parcel {

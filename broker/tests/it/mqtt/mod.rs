@@ -37,6 +37,7 @@ pub(crate) mod rules_in_xmpp;
 mod sessions;
 mod shadows;
 mod shapes;
+mod silent;
 mod sleeping;
 mod sparkplug;
 mod splits;

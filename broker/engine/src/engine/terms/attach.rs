@@ -145,6 +145,7 @@ impl<H: Hooks> Router<'_, H> {
         if last {
             let edge = self.engine.hear_edge(id, io.elapsed);
             (edge.has_answered, edge.is_complete) = (true, true);
+            self.engine.taken_for_dead.remove(id);
             self.engine.stop_pulling(id);
             self.settle_edges(io);
         }
@@ -209,7 +210,7 @@ impl<H: Hooks> Router<'_, H> {
         match call {
             Call::Lead => edge.has_answered = true,
             Call::RollCall => edge.has_credit = false,
-            Call::Leading => {}
+            Call::Leading => self.clients_have_resumed(id, io),
         }
         self.settle_edges(io);
     }
@@ -251,7 +252,8 @@ impl<H: Hooks> Router<'_, H> {
             if is_over && edge.is_swept {
                 edge.asking.clear();
             }
-            let is_called = is_over && edge.has_answered && !edge.is_complete && !edge.is_given_up;
+            let is_due = is_over || engine.taken_for_dead.contains(*id);
+            let is_called = is_due && edge.has_answered && !edge.is_complete && !edge.is_given_up;
             if is_called && !std::mem::replace(&mut edge.has_credit, true) {
                 let credit = CONNECTIONS as u32;
                 io.send_to_edge(*id, engine.term, ToEdge::RollCall { credit });
@@ -270,8 +272,10 @@ impl<H: Hooks> Router<'_, H> {
 impl Engine {
     /// The protocols whose idle connections may stay silent in a term that begins now.
     fn lazy(&self) -> Lazy {
-        let xmpp = self.feature_level >= crate::levels::LAZY_ATTACHMENT;
-        Lazy { xmpp, mqtt: false }
+        match self.feature_level >= crate::levels::LAZY_ATTACHMENT {
+            true => Lazy::ALL,
+            false => Lazy::NONE,
+        }
     }
 
     /// An edge has answered. One that was given up may have died after all, so the caller is asked again.

@@ -7,6 +7,7 @@
 
 pub(crate) mod attach;
 pub(crate) mod carried_over;
+pub(crate) mod clients;
 pub(crate) mod former_leader;
 pub(crate) mod loading;
 pub(crate) mod lost;

@@ -76,6 +76,7 @@ impl<H: Hooks> Router<'_, H> {
         }
         if last && !self.engine.split.is_draining() {
             self.engine.returning.remove(&edge);
+            self.engine.taken_for_dead.remove(edge);
             // The attachment may answer an earlier round, while the request of this one is still held.
             self.tell_returned(edge, ToEdge::Leading, io);
         }

@@ -82,6 +82,7 @@ impl MqttService<'_> {
         self.mqtt.sessions.wake(self.engine, name, io);
         let Sessions {
             clients,
+            inherited,
             wills,
             unheard_at,
             ..
@@ -96,7 +97,7 @@ impl MqttService<'_> {
         let is_early = io.now.0 < wills.term_began.max(*unheard_at) + REPEAT_TIME;
         let frames = frames.get(name);
         let may_repeat = |client: &Client| {
-            client.state == State::Inherited
+            (client.state == State::Inherited && !inherited.has_answered(client.edge))
                 || (is_early && client.connection < wills.term_began)
                 || frames.is_some_and(Frames::has_waiting_repeat)
         };
