@@ -324,10 +324,13 @@ impl Member {
                 Stage::Stopping(false) => {
                     (source.stage, pull.credit) = (Stage::Stopping(true), Some(Credit::default()));
                 }
-                _ if source.untold.is_empty() => continue,
+                _ if source.untold.is_empty() || !is_led(source.shard) => continue,
                 _ => {}
             }
-            pull.settled = std::mem::take(&mut source.untold);
+            // A shard that is not known to lead would drop the outcomes. It gets them with the repeat.
+            if is_led(source.shard) {
+                pull.settled = std::mem::take(&mut source.untold);
+            }
             pulls.push(((index as u32, source.shard), pull));
         }
         pulls

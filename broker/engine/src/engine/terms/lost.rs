@@ -5,15 +5,20 @@
 //! kept, its contacts get no unavailable presence, and the device's next session gets the missed messages. In a cluster
 //! [`former_leader`](super::former_leader) knows the counters of most sessions.
 
+use prost::Message;
+
 use crate::devices::Cause;
-use crate::engine::account::stored::stored_key;
-use crate::engine::session::{Item, QueueRow, Session, WAITING, queue_key};
+use crate::engine::account::stored::{stamp_of, stored_key, stored_prefix};
+use crate::engine::session::{Item, QueueRow, Session, WAITING, queue_key, queue_prefix};
 use crate::engine::{Hooks, Io, Router, SessionIndex, Transaction};
 use crate::identity::LoginGrant;
 use crate::link::{Attachment, Binding, Conn, Delivery, EdgeId, Origin, ResumeRefused, SessionId, ToEdge};
-use heronry_rows::Key;
+use heronry_rows::{Key, Value};
 use heronry_xmpp::jid::{BareJid, FullJid};
 use heronry_xmpp::stanza::StanzaError;
+
+/// The first rows of a queue or a store among which released ones are looked for at once.
+const MATCHED_MAX: usize = 256;
 
 /// A request to resume a session.
 #[derive(Debug)]
@@ -102,6 +107,41 @@ impl<H: Hooks> Router<'_, H> {
         self.engine.pushes().wake_for_unconfirmed(&mut transaction, index, io);
         self.engine.detach(&mut transaction, index, cause, io);
         self.finish(transaction, io);
+    }
+
+    /// Matches the rows of an attached session with its attachment: deliveries in flight get theirs, and those of released ones
+    /// are deleted. The backlog would do that too, but the session may end before that is read.
+    pub(super) fn match_rows(&mut self, transaction: &mut Transaction, index: SessionIndex, io: &Io<'_>) {
+        let Some((session, drain)) = self
+            .engine
+            .sessions
+            .get(index)
+            .and_then(|it| Some((it, it.drain.as_ref()?)))
+        else {
+            return;
+        };
+        let (id, full, account) = (session.id, &session.full, session.full.bare());
+        let is_released = |(key, value): &(Key, Value)| {
+            let is_given = || QueueRow::decode(value.clone()).is_ok_and(|row| session.was_given(row.origin()));
+            stamp_of(key) <= session.outbound.released() || is_given()
+        };
+        let first_rows = |prefix: Key| self.engine.scan_or_log(&prefix, &prefix, MATCHED_MAX, io).into_iter();
+        let mut released = Vec::from_iter(
+            first_rows(queue_prefix(full, id))
+                .filter(is_released)
+                .map(|(key, _)| key),
+        );
+        if drain.stored_soon > 0 {
+            let stored = first_rows(stored_prefix(&account)).map(|(key, _)| key);
+            released.extend(stored.filter(|key| session.was_given(Origin::Stored { stamp: stamp_of(key) })));
+        }
+        let rows = session.outbound.unreleased();
+        let rows = Vec::from_iter(rows.map(|it| self.row_under_way(transaction, full, id, &it.delivery, io)));
+        let mut rows = rows.into_iter();
+        if let Some(session) = self.engine.sessions.get_mut(index) {
+            session.outbound.find_rows(|_| rows.next().flatten());
+        }
+        self.engine.remove_keys(transaction, &account, &released, io);
     }
 
     /// The key of the row that holds a delivery in flight, if there is one.

@@ -253,7 +253,8 @@ impl<H: Hooks> Router<'_, H> {
             engine.expect_stored(&mut transaction, index);
         }
         engine.pause_inherited_queue(index);
-        engine.protect(index, io);
+        self.match_rows(&mut transaction, index, io);
+        self.engine.protect(index, io);
         self.finish(transaction, io);
     }
 
