@@ -347,9 +347,6 @@ pub trait ClientIndex {
     /// The edges that held connections when the term began.
     fn edges(&self) -> impl Iterator<Item = EdgeId>;
 
-    /// The edges that hold members of consumers, whose records go to others unless they claim them soon.
-    fn edges_of_members(&self) -> impl Iterator<Item = EdgeId>;
-
     /// Whether a client of the account may have subscribed to messages.
     fn may_take_messages(&self, engine: &Engine, account: &str) -> bool;
 

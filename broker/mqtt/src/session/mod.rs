@@ -109,8 +109,6 @@ pub struct Sessions {
     credits: BTreeMap<EdgeId, Credit>,
     /// The edges that held the connections of a former leader.
     inherited_edges: BTreeSet<EdgeId>,
-    /// Those of them that held clients with subscriptions to consumers.
-    edges_of_members: BTreeSet<EdgeId>,
     inherited: inherited::Inherited,
     /// Until when connections of a former leader may resume.
     resume_by: Option<Duration>,

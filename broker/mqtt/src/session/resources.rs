@@ -28,10 +28,6 @@ impl ClientIndex for Sessions {
         self.inherited_edges.iter().copied()
     }
 
-    fn edges_of_members(&self) -> impl Iterator<Item = EdgeId> {
-        self.edges_of_members.iter().copied()
-    }
-
     fn presences(&self, engine: &Engine, address: &str, type_: PresenceType, io: &Io<'_>) -> Vec<Arc<Stanza>> {
         let index = engine.mqtt_index(io.rows);
         let members = self

@@ -9,7 +9,6 @@ use crate::MqttService;
 use crate::rows::split_key;
 use heronry_broker_engine::engine::mqtt_index::Kind;
 use heronry_broker_engine::engine::{Io, Transaction};
-use heronry_broker_engine::link::mqtt::queue;
 use heronry_broker_engine::tables::Table;
 use heronry_rows::{Key, Value};
 
@@ -80,34 +79,20 @@ impl MqttService<'_> {
 
     /// Finds the edges that hold connections, at the start of a term. While the index is not migrated, it is still empty then.
     pub(crate) fn load_edges(&mut self, io: &Io<'_>) {
-        let (index, sessions) = (self.engine.mqtt_index(io.rows), &mut self.mqtt.sessions);
-        sessions.inherited_edges.extend(index.edges());
-        let members = index
-            .names(Kind::Busy, "", "")
-            .filter(|name| index.summary(name).is_some_and(|it| it.to_consumers > 0));
-        let connections = members.flat_map(|name| index.connections(&name, ""));
-        sessions
-            .edges_of_members
-            .extend(connections.map(|(_, row)| row.socket().0));
+        let edges = self.engine.mqtt_index(io.rows).edges();
+        self.mqtt.sessions.inherited_edges.extend(edges);
     }
 
     /// Takes a row of a session or a member into an index that is not migrated, and notes the edge of its connection.
     pub(crate) fn load_into_session_index(&mut self, table: Table, (key, value): (&Key, &Value), io: &Io<'_>) {
         self.engine.load_into_mqtt_index(key, value, io);
-        let Some((name, rest)) = split_key(key) else { return };
-        let edges = match table {
-            Table::MqttSession => &mut self.mqtt.sessions.inherited_edges,
-            Table::MqttSubscription if rest.starts_with(queue::PREFIX.as_bytes()) => {
-                &mut self.mqtt.sessions.edges_of_members
-            }
-            _ => return,
-        };
-        edges.extend(
-            self.engine
-                .mqtt_index(io.rows)
-                .connections(name, "")
-                .map(|(_, row)| row.socket().0),
-        );
+        if let Some((name, _)) = split_key(key).filter(|_| table == Table::MqttSession) {
+            let connections = self.engine.mqtt_index(io.rows).connections(name, "");
+            self.mqtt
+                .sessions
+                .inherited_edges
+                .extend(connections.map(|(_, row)| row.socket().0));
+        }
     }
 
     /// Begins the pass of a new term.
