@@ -159,6 +159,8 @@ fn a_split_divides_the_index_and_its_counts() {
 fn a_restore_makes_the_index_anew() {
     let mut world = restore(&with_fleet(world()).0);
     world.kill_all_leaders();
+    // XMPP sessions count once the pass has taken them up.
+    world.calm();
     assert_eq!(world.gauges(), (USERS.len(), 20));
     world.assert_index_is_true();
     let client = world.client_with("bob/18", lasting(1000));
