@@ -27,13 +27,18 @@ impl Cursor {
     /// if it is late; all else only from the member that has the record.
     pub(super) fn settle(&mut self, by: Option<Holder>, settlement: &Settlement, now: Duration, settled: &mut Settled) {
         let (outcome, reason) = (settlement.outcome(), &settlement.reason);
-        for &at in &settlement.records {
+        let tries = Some(&settlement.tries).filter(|tries| tries.len() == settlement.records.len());
+        for (place, &at) in settlement.records.iter().enumerate() {
             if !self.is_open(at) {
                 continue;
             }
             let holder = self.ledger.entry(at).and_then(|entry| entry.place.holder());
             let holder = holder.or_else(|| self.ahead.get(&at).copied().flatten());
-            let is_own = holder.is_some() && (by.is_none() || by == holder);
+            // A member claims no record from a new leader that it has released meanwhile.
+            let is_uncounted = |entry: Entry| tries.is_some_and(|tries| entry.tries <= tries[place]);
+            let is_unclaimed =
+                holder.is_none() && outcome == Outcome::Release && self.ledger.entry(at).is_some_and(is_uncounted);
+            let is_own = is_unclaimed || (holder.is_some() && (by.is_none() || by == holder));
             let is_final = matches!(outcome, Outcome::Acknowledge | Outcome::Reject);
             if let Some(other) = holder.filter(|holder| by != Some(*holder))
                 && (is_final || (is_own && outcome != Outcome::Progress))

@@ -73,6 +73,8 @@ struct Held {
     /// Its place in the order in which the member has taken records.
     serial: u64,
     bytes: u32,
+    /// Its failed tries; `None` if a former leader has taken it.
+    tries: Option<u32>,
 }
 
 /// A part, as a member sees it.
@@ -205,7 +207,7 @@ impl Member {
             return false;
         }
         self.room.take(handed.bytes());
-        self.hold(handed.record.id(), handed.bytes());
+        self.hold(handed.record.id(), handed.bytes(), Some(handed.tries));
         true
     }
 
@@ -215,12 +217,17 @@ impl Member {
     }
 
     /// Notes that it has a record, later than all others.
-    pub(super) fn hold(&mut self, id: RecordId, bytes: u32) {
+    pub(super) fn hold(&mut self, id: RecordId, bytes: u32, tries: Option<u32>) {
         self.forget(id);
         self.taken += 1;
         let serial = self.taken;
-        self.held.insert(id, Held { serial, bytes });
+        self.held.insert(id, Held { serial, bytes, tries });
         self.held_bytes = self.held_bytes.saturating_add(bytes);
+    }
+
+    /// How many tries of a record had failed when it took that.
+    pub(super) fn tries_of(&self, id: RecordId) -> Option<u32> {
+        self.held.get(&id)?.tries
     }
 
     /// Notes that it has a record no more. Returns when it was taken, if it was held.
@@ -270,7 +277,7 @@ impl Member {
         source.untold.push(Settlement {
             outcome: Outcome::Acknowledge.into(),
             records: source.unsaved.iter().copied().collect(),
-            reason: String::new(),
+            ..Settlement::default()
         });
         self.tell_held(Outcome::Progress, |id, _| id.part == part);
     }
@@ -292,6 +299,7 @@ impl Member {
                 outcome: outcome.into(),
                 records: vec![id.at],
                 reason: reason.to_owned(),
+                tries: Vec::new(),
             }),
         }
     }

@@ -135,7 +135,7 @@ impl StreamsService<'_> {
     pub fn adopt(&mut self, id: MemberId, records: &[RecordId], io: &Io<'_>) {
         if let Some(member) = self.streams.members.all.get_mut(&id) {
             for record in records {
-                member.hold(*record, 0);
+                member.hold(*record, 0, None);
             }
             self.settle(id, records, Outcome::Progress, "", io);
         }

@@ -56,6 +56,7 @@ impl StreamsService<'_> {
                     outcome: settle.outcome.into(),
                     records: Vec::new(),
                     reason: settle.reason.to_owned(),
+                    tries: Vec::new(),
                 };
                 (
                     stream.shard_of(record.part, self.engine.config().map.founded()),
@@ -64,6 +65,7 @@ impl StreamsService<'_> {
             });
             of_part.records.push(record.at);
             if let Some(member) = member.as_mut().filter(|_| settle.outcome != Outcome::Progress) {
+                of_part.tries.extend(member.tries_of(*record));
                 member.finish(*record, io.elapsed);
             }
         }

@@ -135,6 +135,10 @@ pub struct Settlement {
     /// A sentence for their dead letters.
     #[prost(string, tag = "3")]
     pub reason: String,
+    /// In a request, the failed tries of each record when its member got it, or none. By these a part's new leader tells a
+    /// release from its repeat. Older programs neither set nor read them.
+    #[prost(uint32, repeated, tag = "4")]
+    pub tries: Vec<u32>,
 }
 
 /// What a member says about a record.
