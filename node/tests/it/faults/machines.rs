@@ -88,10 +88,8 @@ async fn a_machine_with_an_edge_and_a_core_takes_no_acknowledged_message_with_it
         let mut device = Stranger::authenticate(surviving, user).await;
         let resume = format!("<resume xmlns='urn:xmpp:sm:3' h='0' previd='{id}'/>");
         device.say(&resume).await;
-        if !device.until(">").await.contains("<resumed ") {
-            device = Stranger::enter(surviving, user).await;
-            device.say("<presence/>").await;
-        }
+        let answer = device.until(">").await;
+        assert!(answer.contains("<resumed "), "{user}: {answer}");
         device.until("close the valve").await;
     }
 }
