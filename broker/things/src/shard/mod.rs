@@ -168,7 +168,7 @@ impl ThingsService<'_> {
             Route::Sweep(..) if self.engine.executed_part(forward, io).is_some() => None,
             Route::Sweep(term, change) => {
                 let before = self.engine.pipeline().waits_for(None);
-                let next = self.sweep_things(&request, &term, change, io)?;
+                let next = self.sweep_things((&request, forward), &term, change, io)?;
                 if next.is_none() && self.engine.pipeline().waits_for(None) != before {
                     self.engine.note_executed_part(&mut transaction, forward, &[], io);
                 }
@@ -299,14 +299,30 @@ impl ThingsService<'_> {
     /// Changes a slice of the rows with a term; returns where the next begins.
     fn sweep_things(
         &mut self,
-        request: &Request,
+        (request, forward): (&Request, &Forward),
         term: &IndexTerm,
         change: Sweeper,
         io: &mut Io<'_>,
     ) -> Result<Option<Element>> {
         let entries = self.next_to_sweep(request, term, io)?;
-        for (_, key) in entries.iter().take(SWEPT) {
-            self.transact_at_home(&home_of(key)?, io, |cx| change(cx, request, key))?;
+        // A former leader may have committed only some of the batches.
+        let (done, prefix) = (
+            self.engine.progress_of_part(forward, io),
+            term.prefix(self.engine.own_slot()),
+        );
+        for (entry, key) in entries.iter().take(SWEPT) {
+            let (home, position) = (home_of(key)?, entry.slice(prefix.len()..));
+            if done.as_ref().is_some_and(|done| position <= *done) {
+                continue;
+            }
+            let mut transaction = Transaction::of(&home);
+            let result = self.at_home(&mut transaction, &home, io, |cx| change(cx, request, key));
+            if !transaction.writes.is_empty() {
+                self.engine
+                    .note_progress_of_part(&mut transaction, forward, position, io);
+            }
+            self.engine.finish(transaction, io);
+            result?;
         }
         Ok(entries
             .get(SWEPT)

@@ -16,6 +16,9 @@ use heronry_rows::{Key, Rows};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::Stanza;
 
+/// In a note of parts, the frame under which the progress of one is kept. No session gets so far.
+const PROGRESS: u64 = u64::MAX;
+
 /// The most deadlines that one tick examines.
 const DEADLINES: usize = 256;
 
@@ -77,6 +80,34 @@ impl Engine {
     ) {
         let replies = replies.iter().map(|reply| reply.encode()).collect();
         self.note(transaction, self.part_key(request.session), request.id(), replies, io);
+    }
+
+    /// How far this shard has come with its part of a request, if the request is a repeat.
+    pub fn progress_of_part(&self, request: &Forward, io: &Io<'_>) -> Option<Bytes> {
+        let key = request.repeat.then(|| self.part_key(request.session))?;
+        let mut frames = self.executed_row(&key, io)?.frames.into_iter();
+        match &frames.find(|executed| executed.frame == PROGRESS)?.replies[..] {
+            [frame, position] if **frame == request.frame.to_be_bytes() => Some(position.clone()),
+            _ => None,
+        }
+    }
+
+    /// Notes how far the transaction brings a part that takes several batches. A session has one such position.
+    pub fn note_progress_of_part(
+        &mut self,
+        transaction: &mut Transaction,
+        request: &Forward,
+        position: Bytes,
+        io: &Io<'_>,
+    ) {
+        let key = self.part_key(request.session);
+        let mut row = self.renewed_note(transaction, &key, io);
+        row.frames.retain(|executed| executed.frame != PROGRESS);
+        row.frames.push(ExecutedFrame {
+            frame: PROGRESS,
+            replies: vec![Bytes::copy_from_slice(&request.frame.to_be_bytes()), position],
+        });
+        transaction.put(key, &row);
     }
 
     /// The key of the note of parts. They belong to no entity.
