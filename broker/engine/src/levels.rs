@@ -311,3 +311,5 @@ pub const RECORD_IDS: u32 = 31;
 
 /// An edge that has dropped a delivery of a resumable session waits until the shard knows that.
 pub const CONFIRMED_VOIDS: u32 = 31;
+/// The notes of sessions that become unavailable before a new leader has read the listeners of all rooms.
+pub const UNREAD_LISTENERS: u32 = 31;

@@ -95,6 +95,10 @@ impl RoomService<'_> {
             tracing::error!(stamp, "a dispatch of a room cannot be read");
             return true;
         };
+        // Listeners that cannot be read miss the dispatch, which would otherwise hold up all rooms.
+        if !self.read_room(&dispatch.room, io).unwrap_or(true) {
+            return false;
+        }
         while let Some(step) = dispatch.steps.get(self.rooms.incoming.position.0) {
             if self.rooms.incoming.is_paused || self.rooms.incoming.deliveries >= DELIVERIES_PER_SLICE {
                 return false;

@@ -131,6 +131,12 @@ impl RoomService<'_> {
     /// RFC 6121 §4.6.3: a session exits its rooms when it becomes unavailable in a frame, or when it ends.
     pub(crate) fn exit_rooms(&mut self, transaction: &mut Transaction, departure: &Departure, io: &mut Io<'_>) {
         let (session, frame) = (departure.session, departure.frame);
+        if let Some(frame) = frame {
+            self.note_unavailable(
+                transaction,
+                &Client::of_session(&Jid::from(&departure.full), session, frame),
+            );
+        }
         let by_session = &mut self.rooms.listeners.by_session;
         let Some(visits) = by_session.remove(&session) else {
             return;

@@ -8,7 +8,7 @@
 //!                    delivering  one Fanout for each edge, to the room's listeners here
 //! ```
 //!
-//! [`replay`] is how a new leader continues, [`service`] what the service itself answers, [`lifecycle`] restore and
+//! [`replay`] and [`unread`] are how a new leader continues, [`service`] what the service itself answers, [`lifecycle`] restore and
 //! account removal, and [`browsing`] what operators ask.
 
 mod browsing;
@@ -20,6 +20,7 @@ mod listeners;
 mod outgoing;
 mod replay;
 mod service;
+mod unread;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -48,6 +49,7 @@ pub struct Rooms {
     incoming: incoming::Incoming,
     outgoing: VecDeque<outgoing::Kept>,
     replay: replay::Replay,
+    unread: unread::Unread,
     /// Rooms of this shard with an unfinished sweep.
     sweeping: BTreeSet<BareJid>,
 }
@@ -136,6 +138,7 @@ impl Service for RoomService<'_> {
     fn tick(&mut self, io: &mut Io<'_>) {
         self.retire_dispatches(io);
         self.tick_incoming();
+        self.tick_unread(io);
     }
 
     /// A sweep goes on with each commit, and sends dispatches. Successors replay the incoming ones.

@@ -10,7 +10,6 @@ use prost::Message;
 
 use super::RoomTask;
 use super::evaluating::sweep_key;
-use super::listeners::ListenerRow;
 use super::outgoing::OutgoingRow;
 use crate::rows::jid_in;
 use crate::{Result, RoomService};
@@ -73,7 +72,8 @@ impl Replay {
 /// The rows that a term begins with.
 #[derive(Default)]
 struct Inherited {
-    listeners: Vec<ListenerRow>,
+    /// The rooms of the incoming dispatches.
+    rooms: BTreeSet<String>,
     /// The stamp of each incoming dispatch, with that of its last step.
     stamps: BTreeMap<u64, u64>,
     /// The sessions that those may be for.
@@ -90,22 +90,26 @@ impl Replay {
 }
 
 impl RoomService<'_> {
-    /// Reads the listeners, dispatches and sweeps at the start of a term, and begins the replay.
+    /// Reads the dispatches, the listeners of their rooms and the sweeps at the start of a term, and begins the replay.
     pub(crate) fn resume_rooms(&mut self, io: &mut Io<'_>) {
         // The reason is logged.
-        let Ok(inherited) = self.read_rooms(io.rows) else {
+        let Ok(mut inherited) = self.read_rooms(io.rows) else {
             return;
         };
+        self.begin_reading(io);
+        // A session must be known to be in such a room when it is taken up.
+        for room in inherited.rooms.iter().filter_map(|room| BareJid::parse(room).ok()) {
+            while matches!(self.read_room(room.as_str(), io), Ok(false)) {}
+            let listeners = self.rooms.listeners.starting_at(&room, &[]);
+            inherited
+                .sessions
+                .extend(listeners.filter_map(|(_, listener)| listener.session));
+        }
         if let Some((&last, &last_step)) = inherited.stamps.last_key_value() {
             self.engine.advance_clock(last_step);
             self.rooms.replay.last = last;
             self.rooms.incoming.waiting = inherited.stamps.keys().map(|stamp| (*stamp, None)).collect();
             (self.rooms.replay.stamps, self.rooms.replay.sleeping) = (inherited.stamps, inherited.sessions);
-        }
-        for row in inherited.listeners {
-            if let Ok(room) = BareJid::parse(&row.room) {
-                self.add_listener(&room, &row.client, row.seat, io);
-            }
         }
         for room in self.rooms.sweeping.clone() {
             self.sweep_room(&room, io);
@@ -116,15 +120,15 @@ impl RoomService<'_> {
     fn read_rooms(&mut self, rows: &dyn Rows) -> Result<Inherited> {
         let (rows, mut inherited) = (EvaluationRows::new(rows), Inherited::default());
         let table = |table| shard_key(table, self.engine.own_slot(), &[]);
-        for_each(&rows, &table(Table::RoomListener), |_, row: ListenerRow| {
-            inherited.sessions.extend(row.client.session());
-            inherited.listeners.push(row);
+        for_each(&rows, &self.unavailable_key(""), |_, client: Client| {
+            self.rooms.unread.note(&client)
         })?;
         for_each(&rows, &table(Table::RoomIncoming), |key, dispatch: Dispatch| {
             let stamp = key.last_chunk().map_or(0, |stamp| u64::from_be_bytes(*stamp));
             inherited.stamps.insert(stamp, stamp + dispatch.steps.len() as u64);
             let clients = dispatch.steps.iter().flat_map(|step| &step.clients);
             inherited.sessions.extend(clients.filter_map(Client::session));
+            inherited.rooms.insert(dispatch.room);
         })?;
         for_each(&rows, &table(Table::RoomOutgoing), |_, row: OutgoingRow| {
             self.rooms.outgoing.push_back(row.kept);

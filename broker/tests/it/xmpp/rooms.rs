@@ -222,3 +222,67 @@ fn session_that_ends_during_a_failover_exits_once() {
         );
     }
 }
+
+#[test]
+fn a_new_leader_reads_quiet_rooms_later_and_their_occupants_still_hear_and_leave() {
+    let conversation = Conversation::read("device0/desk connects managed\ndevice1/desk connects managed\n").unwrap();
+    let mut world = World::stage(Topology::Apart, 1, &conversation);
+    world.configure(|config| config.limits.muc.rooms_per_session_max = 200);
+    conversation::play(&conversation, &mut world).unwrap();
+    let shard = world.shard_of(&device(1).bare());
+    let room = |number: usize| format!("hall{number:03}@conference.example.org");
+    let mut read_after_entering = |rooms: std::ops::Range<usize>| {
+        for room in rooms.map(room) {
+            let enter = |nick| format!("<presence to='{room}/{nick}'><x xmlns='{}'/></presence>", muc::NS);
+            let unlock = format!(
+                "<query xmlns='{}'><x xmlns='jabber:x:data' type='submit'/></query>",
+                muc::NS_OWNER
+            );
+            say(&mut world, 0, &enter(0));
+            say(
+                &mut world,
+                0,
+                &format!("<iq type='set' id='1' to='{room}'>{unlock}</iq>"),
+            );
+            world.drain();
+            say(&mut world, 1, &enter(1));
+            world.drain();
+        }
+        (0..30).for_each(|_| world.sleep(1));
+        world.quiet();
+        fail_over(&mut world, shard)
+    };
+    let (few, many) = (read_after_entering(0..40), read_after_entering(40..120));
+
+    say(
+        &mut world,
+        0,
+        &format!(
+            "<message type='groupchat' to='{}'><body>hello</body></message>",
+            room(119)
+        ),
+    );
+    say(&mut world, 1, "<presence/>");
+    world.drain();
+    let mut heard = std::iter::from_fn(|| world.hear(&device(1)));
+    assert!(heard.any(|it| it.child("body", CLIENT).is_some()));
+    say(&mut world, 1, "<presence type='unavailable'/>");
+    world.drain();
+    fail_over(&mut world, shard);
+    world.sleep(1);
+    let is_exit = |(who, it): &(FullJid, Element)| *who == device(0) && it.attr("type") == Some("unavailable");
+    assert_eq!(world.quiet().into_iter().filter(is_exit).count(), 120);
+    assert!(many < few + 40, "{few} rows with 40 rooms, and {many} with 120");
+}
+
+/// Replaces a shard's leader, and returns the rows that are read before any time has passed.
+fn fail_over(world: &mut World, shard: usize) -> usize {
+    let before = world.work().rows_read;
+    world.fault(Fault::Leader {
+        shard,
+        keep_messages: true,
+        keep_batches: true,
+    });
+    world.drain();
+    world.work().rows_read - before
+}
