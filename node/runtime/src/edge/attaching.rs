@@ -1,6 +1,7 @@
 //! Session attachment: what an edge holds of a shard, collected from its connections for a new leader, and sent in parts.
 //! [`heronry_broker::edge::Activity`] says which connections speak at once.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
@@ -37,6 +38,8 @@ pub struct Attaching {
     registry: Arc<ConnectionRegistry>,
     /// The next roll call, whose answer must not overtake this one's connections.
     next: OnceLock<Arc<Self>>,
+    /// The pulled connections that have not said that they are here. One that ends before its turn stays, and is gone.
+    missing: Mutex<BTreeSet<Conn>>,
 }
 
 /// What follows the attachments of the connections that were called on.
@@ -94,6 +97,7 @@ impl Attaching {
             answer,
             registry: Arc::clone(registry),
             next: OnceLock::new(),
+            missing: Mutex::default(),
         })
     }
 
@@ -122,6 +126,11 @@ impl Attaching {
         self.answer == Answer::Nothing
     }
 
+    /// A pulled connection has a session of the shard, or asks for one.
+    pub(super) fn is_here(&self, conn: Conn) {
+        lock(&self.missing).remove(&conn);
+    }
+
     /// What one connection has to say.
     pub fn add(&self, attach: Attach) {
         self.registry.add_attachment(self.shard, self.known.epoch, attach);
@@ -131,6 +140,8 @@ impl Attaching {
 impl Drop for Attaching {
     fn drop(&mut self) {
         self.registry.send_part(self.shard);
+        let gone = Vec::from_iter(std::mem::take(&mut *lock(&self.missing)));
+        self.registry.say_gone(self.shard, self.known, gone);
         let message = match self.answer {
             Answer::Last => Part::default().take(true),
             Answer::To(call) => ToShard::Answered(call),
@@ -208,14 +219,8 @@ impl ConnectionRegistry {
         conns: &[Conn],
     ) -> Vec<Arc<ConnectionMailbox>> {
         let call = Attaching::new(self, (shard, self.map().slots_of(shard)), known, Answer::Nothing);
-        let (mut called, mut gone) = (Vec::new(), Vec::new());
-        for conn in conns {
-            match self.connections.mailbox(*conn) {
-                Some(mailbox) => called.push(mailbox),
-                None => gone.push(*conn),
-            }
-        }
-        self.say_gone(shard, known, gone);
+        lock(&call.missing).extend(conns);
+        let called = Vec::from_iter(conns.iter().filter_map(|conn| self.connections.mailbox(*conn)));
         self.call(&call, called)
     }
 

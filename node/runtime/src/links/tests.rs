@@ -4,8 +4,8 @@ use bytes::Bytes;
 use heronry_broker::{
     edge::Attach,
     link::{
-        Addressee, Attachment, Conn, Delivery, EdgeId, Lazy, NodeId, Origin, SessionId, ShardId, Term, ToEdge, ToPeer,
-        ToShard,
+        Addressee, Attachment, Call, Conn, Delivery, EdgeId, Lazy, NodeId, Origin, SessionId, ShardId, Term, ToEdge,
+        ToPeer, ToShard,
     },
     shard::ShardMap,
 };
@@ -390,6 +390,37 @@ fn what_an_edge_holds_leaves_in_parts_that_are_frames() {
     }
     assert_eq!((sessions, askings), (8, 1));
     assert!(lasts.len() > 2 && lasts.iter().position(|last| *last) == Some(lasts.len() - 1));
+}
+
+#[test]
+fn an_edge_answers_each_call_of_a_lazy_leader_and_names_what_it_does_not_have() {
+    let Stand { links, router, .. } = stand();
+    router.up(THERE, false);
+    links.items();
+    let lead = ToEdge::Lead {
+        shards: 0,
+        lazy: Lazy::ALL,
+    };
+    let calls = [
+        lead,
+        ToEdge::Leading,
+        ToEdge::Pull(vec![Conn(7)]),
+        ToEdge::RollCall { credit: 1 },
+    ];
+    router.message(THERE, frame(HERE, &calls.map(|call| from_there(term(2, 0), call))));
+    let said = Vec::from_iter(links.items().into_iter().filter_map(|item| match item {
+        Item::ToShard { message, .. } => Some(message),
+        _ => None,
+    }));
+    assert!(
+        matches!(&said[..], [
+            ToShard::Answered(Call::Lead),
+            ToShard::Answered(Call::Leading),
+            ToShard::Gone(gone),
+            ToShard::Attach { last: true, .. },
+        ] if gone[..] == [Conn(7)]),
+        "{said:?}"
+    );
 }
 
 /// A session that holds as much as one can.

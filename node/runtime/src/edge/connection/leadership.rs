@@ -124,14 +124,14 @@ impl Task {
 
     /// Takes a pull or a roll call. The connection has caught up before, since it is listed.
     pub(super) fn called(&mut self, call: &Attaching, scratch: &mut Scratch) {
-        let mut is_here = true;
+        let conn = self.mailbox.conn();
         if call.is_pull() {
-            self.step(scratch, |connection, io| is_here = connection.pulled(call.slots(), io));
+            self.step(scratch, |connection, io| {
+                if connection.pulled(call.slots(), io) {
+                    call.is_here(conn);
+                }
+            });
         }
         self.submit(scratch);
-        if !is_here {
-            let gone = vec![self.mailbox.conn()];
-            self.edge.registry.say_gone(call.shard(), call.known(), gone);
-        }
     }
 }

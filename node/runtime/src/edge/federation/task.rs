@@ -311,6 +311,8 @@ impl Task {
                 (authenticated.shard, authenticated.term) = (call.shard(), Some(call.known().term));
                 self.step(ServerStream::leading);
             }
+            // It has attached at `Lead`.
+            (ToConnection::Called(call), Some(_)) => call.is_here(self.mailbox.conn()),
             (ToConnection::Resigned(_, term), Some(authenticated)) => {
                 authenticated.term.take_if(|known| *known == term);
             }
