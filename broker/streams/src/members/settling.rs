@@ -45,6 +45,10 @@ impl StreamsService<'_> {
         settle: &Settle<'_>,
         io: &mut Io<'_>,
     ) -> Result<u64, Refusal> {
+        // After a failover, a part must hear that the member holds a record before it hears that it releases it.
+        if let Some(member) = settle.member.filter(|_| settle.outcome == Outcome::Release) {
+            self.pull_parts(member, io);
+        }
         let known = admit(self.engine, subject, settle.consumer, io)?;
         let stream = self.engine.catalogs().stream(subject.domain(), &settle.consumer.stream);
         let ((consumer, parts), stream) = known.zip(stream).ok_or_else(|| no_consumer(settle.consumer))?;

@@ -90,14 +90,29 @@ impl StreamsService<'_> {
         }
     }
 
-    /// Tells the parts what a member has settled and has room for, and its owner what that waits for.
-    pub(crate) fn pump(&mut self, id: MemberId, io: &mut Io<'_>) {
+    /// Tells the parts what a member has settled or claimed, and has room for.
+    pub(super) fn pull_parts(&mut self, id: MemberId, io: &Io<'_>) {
         let (here, peers) = (self.engine.id(), self.engine.peers());
         let Some(member) = self.streams.members.all.get_mut(&id) else {
             return;
         };
         let is_led = |shard| shard == here || peers.is_led(shard);
         let (consumer, mut pulls) = (member.consumer, member.pulls(is_led, io.elapsed));
+        pulls
+            .iter_mut()
+            .for_each(|(_, pull)| pull.account.clone_from(&member.reader));
+        for (part, pull) in pulls {
+            self.tell_part(id, consumer, part, MemberBody::Pull(pull));
+        }
+    }
+
+    /// [Pulls](Self::pull_parts) for a member, and tells its owner what that waits for.
+    pub(crate) fn pump(&mut self, id: MemberId, io: &mut Io<'_>) {
+        self.pull_parts(id, io);
+        let Some(member) = self.streams.members.all.get_mut(&id) else {
+            return;
+        };
+        let consumer = member.consumer;
         let joined = member.joining.take_if(|_| consumer != 0).map(|_| member.owner.clone());
         // The edge of an MQTT client has a time-out of its own, and a stored subscription needs none.
         let late_at = member.joining.filter(|_| matches!(member.owner, Owner::Session(_)));
@@ -107,15 +122,9 @@ impl StreamsService<'_> {
             let is_overdue = io.elapsed >= fetch.deadline + 4 * PATIENCE;
             consumer != 0 && (member.room.is_used_up() || (is_enough && !member.awaits_answer()) || is_overdue)
         });
-        pulls
-            .iter_mut()
-            .for_each(|(_, pull)| pull.account.clone_from(&member.reader));
         member.is_touched = false;
         if member.needs_ticks() {
             self.streams.members.timed.insert(id);
-        }
-        for (part, pull) in pulls {
-            self.tell_part(id, consumer, part, MemberBody::Pull(pull));
         }
         if is_late {
             let sentence = "the consumer cannot be made now: try again";
