@@ -158,11 +158,20 @@ impl Client {
 }
 
 impl MqttService<'_> {
-    /// The filter whose leases cover a client's qualified one, if that has a wildcard: its pattern, or itself.
+    /// The filter whose leases cover a client's qualified one, if that has a wildcard: its pattern, its shape, or itself.
     pub(super) fn leased_filter(&self, name: &str, filter: &str) -> Option<String> {
         let pattern = self.pattern_of(filter, name);
-        let leased = pattern.as_deref().and_then(|it| it.split('\0').next());
-        is_wild(filter).then(|| leased.unwrap_or(filter).to_owned())
+        let general = || {
+            pattern
+                .as_deref()
+                .or_else(|| self.pubsub.topics.routes.shape_of(filter))
+        };
+        is_wild(filter).then(|| {
+            general()
+                .and_then(|it| it.split('\0').next())
+                .unwrap_or(filter)
+                .to_owned()
+        })
     }
 
     /// The shards whose leases say that they have no value for a client's qualified filter.

@@ -70,6 +70,11 @@ impl Routes {
         self.shapes.shape_for(filter, pattern, &self.patterns)
     }
 
+    /// An announced shape that covers a qualified filter with a wildcard.
+    pub fn shape_of(&self, filter: &str) -> Option<&str> {
+        self.shapes.covering(filter)
+    }
+
     /// Whether any shard has announced this shape.
     pub fn has_shape(&self, shape: &str) -> bool {
         self.shapes.contains(shape)

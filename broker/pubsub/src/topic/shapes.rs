@@ -94,7 +94,7 @@ impl Shapes {
         }
     }
 
-    fn covering(&self, filter: &str) -> Option<&str> {
+    pub(super) fn covering(&self, filter: &str) -> Option<&str> {
         let example = filter.replace(['+', '#'], "-");
         let mut shapes = self.routes.0.matching(&example).into_iter().map(|(shape, _)| shape);
         shapes.find(|shape| covers(shape, filter))

@@ -273,6 +273,27 @@ fn a_suback_waits_for_the_holder_of_the_filters_lease() {
 }
 
 #[test]
+fn a_subscription_asks_for_retained_values_only_where_its_shape_has_some() {
+    let (mut world, _) = shaped(1);
+    let ((serial, keeper), ann) = (world.far_serial(200), world.shard_of(&desk("ann").bare()));
+    let (client, publisher) = (world.client("ann/d0"), world.client("bob/pub"));
+    for serial in 100..104 {
+        world.subscribe(client, &format!("cmd/{serial}/#"), options(1));
+        world.pass(Duration::from_millis(250));
+    }
+    world.drain();
+    world.stall(Stall::Shard(3 - keeper - ann));
+    assert_eq!(
+        world.subscribe(client, &format!("cmd/{serial}/#"), options(1)),
+        Reason(1)
+    );
+    world.go_on();
+    world.publish(publisher, retained("cmd/999/set", "x"));
+    world.subscribe(client, "cmd/999/#", options(1));
+    assert_eq!(world.got(client), ["cmd/999/set x"]);
+}
+
+#[test]
 fn the_routes_of_an_older_store_move_while_leaders_fail_and_messages_keep_their_order() {
     for seed in 0..4 {
         let (mut world, mut draw) = (world_of(Topology::Apart, seed), Seed::new(seed));
