@@ -386,7 +386,7 @@ impl Service for TrustService<'_> {
             return self.engine.finish(transaction, io);
         }
         let reply = match self.evaluate_stanza(&mut transaction, request, io) {
-            Err(_) if self.engine.lacks_copies(&self.engine.rows(io)) => {
+            Err(error) if self.engine.has_to_wait(&error, io) => {
                 return self
                     .engine
                     .wait_for_copies(owners::Waiter::request(receipt, forward), io);

@@ -280,7 +280,7 @@ pub enum Table {
     ThingGrant = 98,
     /// (thing): its owner and that one's rules, as all shards were told. Written by the shard.
     ThingAccess = 102,
-    /// (kind, name): the copies of those rows for the things of all shards, the accounts that they name, and the domains
+    /// (kind, name): the copies of those rows that the shard needs, the accounts that they name, and the domains
     /// that have them. Written by the shard.
     ThingAccessCopy = 103,
     /// (stamp): an iq result that waits until all shards have a change of rights. Written by the shard.

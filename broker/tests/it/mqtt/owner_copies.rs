@@ -2,12 +2,13 @@
 //! that each party and each topic has another.
 
 use super::owners::{DENIED, DONE, POLICY, claim, commands, disown, element, remove_account, request, rule, sell};
-use super::rules::apply;
+use super::rules::{apply, ask, policy};
 use super::rules_in_xmpp::{creation, iq};
 use super::xmpp::assert_has;
 use super::*;
 use crate::operations::restored;
 use heronry_broker::levels;
+use heronry_broker::policy::{RulesQuery, Trial};
 use heronry_broker::testkit::{Device, Fault};
 
 const SHARDS: u16 = 16;
@@ -372,4 +373,28 @@ fn removals_are_answered_only_so_far_ahead_of_a_slow_shard() {
     world.go_on();
     world.calm();
     assert_eq!(world.administered, vec![Administered::Done; 300]);
+}
+
+#[test]
+fn a_dry_run_counts_no_refusal_of_the_owner_at_a_shard_without_a_copy() {
+    let mut world = household(levels::HIGHEST);
+    let [topic] = far_topics(&world, "d/bob/*");
+    apply(&mut world, "allow publish,subscribe who=* topics=#");
+    let trial = RulesQuery::Trial(Trial {
+        rules: policy(POLICY).rules,
+        ..Trial::default()
+    });
+    let refused = |world: &mut World| {
+        let answers = (0..usize::from(SHARDS)).map(|shard| ask(world, shard, trial.clone()).unwrap());
+        Vec::from_iter(answers.flat_map(|answer| answer.refusals).map(|refusal| refusal.client))
+    };
+    refused(&mut world);
+    for user in ["ann", "cy"] {
+        assert_has(&items(&mut world, user, &topic), "<item-not-found");
+    }
+    let refused = refused(&mut world);
+    assert!(
+        matches!(&refused[..], [client] if client.starts_with("cy@")),
+        "{refused:?}"
+    );
 }

@@ -120,7 +120,7 @@ impl ThingsService<'_> {
             (Some(_), Err(_)) => Err(StanzaError::item_not_found()),
             (None, _) => Err(StanzaError::feature_not_implemented()),
         };
-        if found.is_err() && self.engine.lacks_copies(&self.engine.rows(io)) {
+        if found.as_ref().is_err_and(|error| self.engine.has_to_wait(error, io)) {
             let what = Some(Browse::Commands(request.clone()));
             let again = Box::new(Administer::Inspect(Inspect::Browse(Browsing { what })));
             return self.engine.wait_for_copies(Waiter::Operator(ticket, again), io);

@@ -249,7 +249,7 @@ impl ThingsService<'_> {
             })
             .unwrap_or_else(Reply::Refused);
         if let Reply::Refused(error) = &reply {
-            if self.engine.lacks_copies(&self.engine.rows(io)) {
+            if self.engine.has_to_wait(error, io) && transaction.writes.is_empty() {
                 return self
                     .engine
                     .wait_for_copies(Waiter::request(receipt, forward.clone()), io);

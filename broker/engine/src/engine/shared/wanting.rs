@@ -93,6 +93,11 @@ pub fn not_known_yet() -> StanzaError {
 }
 
 impl Engine {
+    /// Whether an evaluation has ended with [`not_known_yet`], and so has to [wait](Self::wait_for_copies).
+    pub fn has_to_wait(&self, error: &StanzaError, io: &Io<'_>) -> bool {
+        self.lacks_copies(&self.rows(io)) && error.text == not_known_yet().text
+    }
+
     /// Where decisions note the things that they find no copy of.
     pub fn needs(&self) -> &Needs {
         &self.sharing.wanting.noted
