@@ -189,6 +189,8 @@ mod tests {
         search_devices: |_, _| Ok(crate::devices::Found::default()),
         command_denial: |_, _, _, _, _| None,
         is_withdrawn: |_, _, _| false,
+        node_reliance: |_, _| Ok(None),
+        things_naming: |_, _, _, _, _| Ok(Vec::new()),
         ask_archive: |_, _| Ok(None),
     };
 
