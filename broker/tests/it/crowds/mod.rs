@@ -1,6 +1,7 @@
 //! Crowds: one shard with more sessions and rows than a [step](take_step) may touch. Edges are left out, and devices
 //! confirm nothing.
 
+mod failover;
 mod index;
 mod large_sessions;
 mod loading;
