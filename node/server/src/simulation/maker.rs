@@ -140,7 +140,7 @@ impl Maker {
         });
         match self.call("add_rollout", json!({"domain": DOMAIN}), rollout).await {
             // It may have been done although that could not be said.
-            Err(error) if error.code() != Code::AlreadyExists => return Err(error),
+            Err(error) if !error.message().contains("a rollout v2 already") => return Err(error),
             _ => self.count_spares().await?,
         }
 
