@@ -554,6 +554,10 @@ impl Session {
         if let Some(transition) = &mut self.transition {
             (transition.is_in_use, transition.is_repeated) = (false, true);
             if let Some(end) = &mut transition.disconnect {
+                transition
+                    .connect
+                    .iter_mut()
+                    .for_each(|terms| terms.request.has_ended = true);
                 // A client that has closed its socket during a failover may have given up on the broker.
                 end.is_outage |= end.cause == Cause::SocketClosed.number();
             }

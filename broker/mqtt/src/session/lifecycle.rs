@@ -58,7 +58,8 @@ impl MqttService<'_> {
     pub(super) fn connect_client(&mut self, edge: EdgeId, conn: Conn, name: &str, connect: Connect, io: &mut Io<'_>) {
         let mut transaction = transaction_of(name);
         let is_repeat = self.client_is(name, io, |client| client.is_at(edge, conn));
-        if !is_repeat && self.yield_connect((edge, conn), name, &connect, io) {
+        // A former leader may have begun and ended this connection already.
+        if !is_repeat && (connect.has_ended || self.yield_connect((edge, conn), name, &connect, io)) {
             return;
         }
         let (mut known, mut is_restored) = (None, false);

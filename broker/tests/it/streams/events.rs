@@ -238,9 +238,13 @@ fn events_alternate_and_are_complete_while_nodes_fail() {
         for client in clients {
             let is_accepted = |answer: &&Packet| matches!(answer, Packet::ConnAck(ack) if !ack.reason.is_error());
             let accepted = world.clients[client].answers.iter().filter(is_accepted).count();
-            let recorded = world.reasons("events", &format!("mqtt/bob/{client}")).len().div_ceil(2);
+            let reasons = world.reasons("events", &format!("mqtt/bob/{client}"));
+            let recorded = reasons.len().div_ceil(2);
             let sockets = world.clients[client].sockets as usize;
-            assert!((accepted..=sockets).contains(&recorded), "seed {seed}: {client}");
+            assert!(
+                (accepted..=sockets).contains(&recorded),
+                "seed {seed}: {client} has {accepted} of {sockets} sockets accepted, and {reasons:?}"
+            );
         }
     }
 }

@@ -198,6 +198,10 @@ pub struct Connect {
     /// The other end of the connection. Older programs neither set nor read it.
     #[prost(message, optional, boxed, tag = "23")]
     pub remote: Option<Box<crate::devices::Remote>>,
+    /// The request is repeated for a connection that has ended before its CONNACK, so it opens no session. Earlier versions
+    /// open one, which the connection's end then closes.
+    #[prost(bool, tag = "310")]
+    pub has_ended: bool,
 }
 
 /// PUBLISH from a client.
