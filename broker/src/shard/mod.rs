@@ -428,7 +428,7 @@ impl Shard {
         account: &str,
         rows: &dyn Rows,
     ) -> Vec<heronry_broker_engine::identity::SessionIdentity> {
-        let sessions = self.engine.sessions().of_account(account).iter();
+        let sessions = self.engine.sessions().of_account_if_awake(account).iter();
         let sessions = sessions.filter_map(|index| Some(self.engine.session(*index)?.identity.clone()));
         sessions
             .chain(self.services.mqtt.sessions.identities_of(&self.engine, account, rows))

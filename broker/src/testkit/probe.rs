@@ -43,8 +43,8 @@ pub fn stamp(shard: &mut Shard, io: &Io<'_>) -> Timestamp {
 
 /// The priority of each session of XMPP; none unless it is available.
 pub fn priorities(shard: &Shard) -> Vec<Option<i8>> {
-    let sessions = shard.engine.sessions().iter();
-    sessions.map(|(_, session)| session.priority).collect()
+    let sessions = shard.engine.sessions().numbered_if_awake(0..u32::MAX);
+    sessions.map(|session| session.priority).collect()
 }
 
 /// The identities of an account's sessions, those of XMPP first.

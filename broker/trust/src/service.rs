@@ -12,7 +12,7 @@ use heronry_broker_engine::config::Subdomain;
 use heronry_broker_engine::engine::Service;
 use heronry_broker_engine::engine::session::Receipt;
 use heronry_broker_engine::engine::{
-    Config, Departure, Effect, Engine, Io, NotRestored, Output, RefusalReason, SessionIndex, Transaction, owners,
+    Awake, Config, Departure, Effect, Engine, Io, NotRestored, Output, RefusalReason, SessionIndex, Transaction, owners,
 };
 use heronry_broker_engine::levels;
 use heronry_broker_engine::link::trust::{CheckRoles, Checked, Step, TrustEffect};
@@ -335,7 +335,7 @@ impl Service for TrustService<'_> {
             };
             if let Some(session) = to
                 .resource()
-                .and_then(|it| self.engine.sessions().of_resource(to.bare_str(), it))
+                .and_then(|it| self.engine.sessions().of_resource(Awake::admitted(to.bare_str()), it))
             {
                 self.engine
                     .enqueue_durably(transaction, session, Arc::clone(stanza), io);

@@ -440,10 +440,10 @@ impl<H: Hooks> Router<'_, H> {
                     self.engine.forget_executed(io);
                 }
 
-                if self.engine.are_all_awake() {
+                if let Some(all) = self.engine.all_awake() {
                     self.engine.pushes().tick_push(io);
-                    self.engine.review_connections(self.hooks.client_index(), io);
-                    self.engine.tick_components(io);
+                    self.engine.review_connections(all, self.hooks.client_index(), io);
+                    self.engine.tick_components(all, io);
                 }
                 self.engine.sessions.forget_given(io.elapsed, has_long_waits);
                 self.engine.actors().tick(io);

@@ -16,7 +16,7 @@ use heronry_broker_engine::actors::{Entity, Request};
 use heronry_broker_engine::engine::account::stored::is_storable;
 use heronry_broker_engine::engine::foreign::Outgoing;
 use heronry_broker_engine::engine::rights::{Asking, Revealed};
-use heronry_broker_engine::engine::{Effect, Io, Transaction};
+use heronry_broker_engine::engine::{Awake, Effect, Io, Transaction};
 use heronry_broker_engine::feature::Target;
 use heronry_broker_engine::link::rooms::{Action, Broadcast, Close, Seat, Step};
 use heronry_broker_engine::link::{EdgeId, Fanout, Origin, Recipient, SessionId, ToEdge};
@@ -226,8 +226,12 @@ impl RoomService<'_> {
             return self.engine.send_foreign(transaction, Outgoing::durable(stanza), io);
         }
         let account = to.to_bare();
-        let exists =
-            !self.engine.sessions().of_account(account.as_str()).is_empty() || self.engine.account_exists(&account, io);
+        let exists = !self
+            .engine
+            .sessions()
+            .of_account(Awake::admitted(account.as_str()))
+            .is_empty()
+            || self.engine.account_exists(&account, io);
         // XEP-0191 §3.3: an account that blocks looks like none.
         let is_reachable = exists && !self.blocks_sender(to, &stanza, io);
         match &stanza.from {
@@ -280,7 +284,7 @@ impl RoomService<'_> {
         let is_unbound = |resource| {
             self.engine
                 .sessions()
-                .of_resource(client.bare_str(), resource)
+                .of_resource(Awake::admitted(client.bare_str()), resource)
                 .is_none()
         };
         client.resource().is_some_and(is_unbound)

@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::PubsubService;
 use heronry_broker_engine::engine::account::stored::is_storable;
 use heronry_broker_engine::engine::rights::Revealed;
-use heronry_broker_engine::engine::{Io, Transaction};
+use heronry_broker_engine::engine::{Awake, Io, Transaction};
 use heronry_broker_engine::link::address::{NodeAddress, node_of_notification};
 use heronry_broker_engine::link::pubsub::Finding;
 use heronry_rows::Timestamp;
@@ -67,7 +67,11 @@ impl PubsubService<'_> {
     /// Whether an absent resource is expected back. Another session of its account is taken for its successor.
     fn may_return(&self, jid: &Jid, io: &Io<'_>) -> bool {
         let account = jid.to_bare();
-        let is_offline = self.engine.sessions().of_account(account.as_str()).is_empty();
+        let is_offline = self
+            .engine
+            .sessions()
+            .of_account(Awake::admitted(account.as_str()))
+            .is_empty();
         (is_offline || io.elapsed < self.pubsub.awaits_resources_until) && self.engine.account_exists(&account, io)
     }
 }

@@ -8,7 +8,7 @@ use super::directed_presence::DIRECTED_PRESENCE;
 use crate::{Evaluation, NodeEffect, PubsubService, subscriber_key};
 use heronry_broker_engine::actors::rendering::Rendering;
 use heronry_broker_engine::engine::foreign::Outgoing;
-use heronry_broker_engine::engine::{Effect, Io, Transaction};
+use heronry_broker_engine::engine::{Awake, Effect, Io, Transaction};
 use heronry_broker_engine::link::address::{NodeAddress, NodeId};
 use heronry_broker_engine::link::pubsub::{Finding, Notify, PubsubEffect};
 use heronry_broker_engine::link::{Durable, LastItemsRequest, ShardId, ToPeer};
@@ -83,7 +83,12 @@ impl PubsubService<'_> {
             }
             let account = contact.to_bare();
             let mut transaction = Transaction::of(&account);
-            let is_gone = |name| self.engine.sessions().of_resource(account.as_str(), name).is_none();
+            let is_gone = |name| {
+                self.engine
+                    .sessions()
+                    .of_resource(Awake::admitted(account.as_str()), name)
+                    .is_none()
+            };
             if contact.resource().is_some_and(is_gone) {
                 // The node's shard learns that a device with directed presence no longer exists.
                 let (address, device, gone) = (notify.address.clone(), contact.clone(), Finding::Unavailable);

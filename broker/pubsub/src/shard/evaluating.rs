@@ -22,7 +22,7 @@ use heronry_broker_engine::engine::owners::Waiter;
 use heronry_broker_engine::engine::rights::Party;
 use heronry_broker_engine::engine::scans::Subject;
 use heronry_broker_engine::engine::session::Receipt;
-use heronry_broker_engine::engine::{Engine, Event, Io, Output, Transaction};
+use heronry_broker_engine::engine::{Awake, Engine, Event, Io, Output, Transaction};
 use heronry_broker_engine::link::address::NodeAddress;
 use heronry_broker_engine::link::pubsub::{Notify, PubsubEffect};
 use heronry_broker_engine::link::{Durable, Forward};
@@ -110,7 +110,11 @@ impl PubsubService<'_> {
 
     /// XEP-0030 §4.1, example 15: the available resources of an account, as items of it.
     fn available_resources(&self, account: &BareJid) -> impl Iterator<Item = Element> {
-        let indexes = self.engine.sessions().of_account(account.as_str()).iter();
+        let indexes = self
+            .engine
+            .sessions()
+            .of_account(Awake::admitted(account.as_str()))
+            .iter();
         let sessions = indexes.filter_map(|index| self.engine.session(*index));
         let available = sessions.filter(|session| session.priority.is_some());
         available.map(|session| Element::new("item", disco::NS_ITEMS).with_attr("jid", session.full.as_str()))

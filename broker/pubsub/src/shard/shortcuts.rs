@@ -60,8 +60,7 @@ impl PubsubService<'_> {
     /// Whether a shortcut's session is where it was, and still the only one that gets what is sent to the subscriber.
     fn still_leads(&self, shortcut: &Shortcut) -> bool {
         self.engine.session(shortcut.index).is_some_and(|session| {
-            let is_only =
-                || session.takes_bare() && self.engine.sessions().of_account(session.full.bare_str()).len() == 1;
+            let is_only = || session.takes_bare() && self.engine.sessions().of_account(session.awake()).len() == 1;
             session.id == shortcut.session
                 && session.edge == shortcut.edge
                 && (shortcut.to == Addressee::Resource || is_only())
@@ -80,9 +79,13 @@ impl PubsubService<'_> {
         {
             return None;
         }
+        let first = *sessions.of_account_if_awake(jid.bare_str()).first()?;
         let (index, to) = match jid.resource() {
-            Some(resource) => (sessions.of_resource(jid.bare_str(), resource)?, Addressee::Resource),
-            None => (*sessions.of_account(jid.as_str()).first()?, Addressee::Account),
+            Some(resource) => (
+                sessions.of_resource(sessions.get(first)?.awake(), resource)?,
+                Addressee::Resource,
+            ),
+            None => (first, Addressee::Account),
         };
         let session = sessions.get(index)?;
         let shortcut = Shortcut {

@@ -37,7 +37,8 @@ use heronry_broker_engine::engine::rights::{Denial, DeviceRequest, Explained};
 use heronry_broker_engine::engine::scans::Subject;
 use heronry_broker_engine::engine::session::Receipt;
 use heronry_broker_engine::engine::{
-    Activity, Departure, Effect, Engine, Event, Io, Next, NotRestored, Output, RefusalReason, SessionIndex, Transaction,
+    Activity, Awake, Departure, Effect, Engine, Event, Io, Next, NotRestored, Output, RefusalReason, SessionIndex,
+    Transaction,
 };
 use heronry_broker_engine::link::mqtt::peer::{EffectBody, Publish};
 use heronry_broker_engine::link::{Durable, Forward, ShardId};
@@ -437,7 +438,10 @@ impl ThingsService<'_> {
         else {
             return false;
         };
-        let index = self.engine.sessions().of_resource(to.bare_str(), resource);
+        let index = self
+            .engine
+            .sessions()
+            .of_resource(Awake::admitted(to.bare_str()), resource);
         if let Some(index) = index.filter(|_| !self.engine.blocks(&to.to_bare(), from, io)) {
             self.engine.enqueue_durably(transaction, index, Arc::clone(stanza), io);
         } else if let Some(error) = stanza.error(&StanzaError::service_unavailable()).map(Arc::new)

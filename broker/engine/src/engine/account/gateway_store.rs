@@ -4,7 +4,7 @@
 use prost::Message;
 
 use crate::devices::{Cause, Incident, IncidentKind};
-use crate::engine::{Config, Hooks, Io, Loss, Router, Transaction};
+use crate::engine::{Awake, Config, Hooks, Io, Loss, Router, Transaction};
 use crate::feature::{Context, Feature, Payload, Target};
 use crate::rows::decode;
 use crate::tables::{Table, account_key};
@@ -70,7 +70,11 @@ impl<H: Hooks> Router<'_, H> {
     /// A restore begins. Gateways can log in again when it is done, and then find the jobs of the backup.
     pub(crate) fn end_gateway_sessions(&mut self, transaction: &mut Transaction, io: &mut Io<'_>) {
         if let Some(account) = self.engine.config.gateway_account()
-            && !self.engine.sessions.of_account(account.as_str()).is_empty()
+            && !self
+                .engine
+                .sessions
+                .of_account(Awake::admitted(account.as_str()))
+                .is_empty()
         {
             self.end_all(transaction, &account, StreamError::reset(), "password-changed", io);
         }

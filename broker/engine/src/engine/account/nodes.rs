@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::disco;
 use crate::engine::session::Receipt;
-use crate::engine::{Effect, Engine, Hooks, Io, Router, Service, SessionIndex, Transaction};
+use crate::engine::{Awake, Effect, Engine, Hooks, Io, Router, Service, SessionIndex, Transaction};
 use crate::levels;
 use crate::link::{Forward, LastItemsRequest, Origin, ShardId};
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -137,7 +137,7 @@ impl Engine {
         let account = to.to_bare();
         let index = to
             .resource()
-            .and_then(|resource| self.sessions.of_resource(account.as_str(), resource));
+            .and_then(|resource| self.sessions.of_resource(Awake::admitted(account.as_str()), resource));
         if let Some(index) = index.filter(|_| !self.blocks(&account, from, io)) {
             let mut transaction = Transaction::of(&account);
             self.enqueue(&mut transaction, index, Origin::None, item, None, io);

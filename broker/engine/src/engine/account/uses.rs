@@ -8,7 +8,7 @@ use prost::Message;
 use super::delivery::Disposition;
 use super::management::{AccountRow, key};
 use crate::engine::hooks::Archives;
-use crate::engine::{Engine, Io, SessionIndex, Transaction};
+use crate::engine::{Awake, Engine, Io, SessionIndex, Transaction};
 use crate::link::Forward;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::Stanza;
@@ -86,7 +86,7 @@ impl Engine {
             return;
         }
         transaction.put(key(account), &row);
-        for index in self.sessions.of_account(account.as_str()).to_vec() {
+        for index in self.sessions.of_account(Awake::admitted(account.as_str())).to_vec() {
             if let Some(session) = self.sessions.get_mut(index) {
                 session.uses = uses;
             }

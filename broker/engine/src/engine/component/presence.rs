@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::privilege::PresenceAccess;
-use crate::engine::{Config, Engine, Io, Transaction};
+use crate::engine::{AllAwake, Config, Engine, Io, Transaction};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::PresenceType::{Available, Unavailable};
 use heronry_xmpp::stanza::{Kind, Stanza};
@@ -57,12 +57,12 @@ impl Engine {
     }
 
     /// Sends each component that has connected the presence of some more sessions.
-    pub(crate) fn tick_components(&mut self, io: &mut Io<'_>) {
+    pub(crate) fn tick_components(&mut self, all: AllAwake, io: &mut Io<'_>) {
         for (domain, first) in std::mem::take(&mut self.components.presence_cursors) {
             let end = first.saturating_add(SESSIONS);
             let component = self.config.component(domain.as_str());
             let host = component.map(|component| component.host.as_str());
-            let sessions = self.sessions.numbered(first..end);
+            let sessions = self.sessions.numbered(all, first..end);
             let available: Vec<_> = sessions
                 .filter(|session| Some(session.full.domain()) == host)
                 .filter_map(|session| Some((session.full.bare(), session.presence.clone()?)))

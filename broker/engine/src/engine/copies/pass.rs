@@ -74,7 +74,11 @@ impl Engine {
         };
         let (end, mut bytes) = (number.saturating_add(self.config.recovery_slice as u32), 0);
         while number < end && bytes < SLICE_BYTES && self.sessions.is_beyond(number) {
-            let id = self.sessions.numbered(number..number + 1).next().map(|it| it.id);
+            let id = self
+                .sessions
+                .numbered_if_awake(number..number + 1)
+                .next()
+                .map(|it| it.id);
             let index = id.and_then(|id| self.sessions.find(id));
             bytes += index.map_or(0, |index| self.protect(index, io));
             number += 1;

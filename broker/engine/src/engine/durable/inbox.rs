@@ -13,7 +13,7 @@ use crate::engine::account::subscription::states::Verb;
 use crate::engine::foreign::Outgoing;
 use crate::engine::hooks::{Archives, AtOnce, ClientIndex, Clients, Nodes};
 use crate::engine::rights::{Asking, Permit, Revealed};
-use crate::engine::{Engine, Hooks, Router, Service};
+use crate::engine::{Awake, Engine, Hooks, Router, Service};
 use crate::link::{Durable, ShardId, ToPeer};
 use crate::tables::{Table, shard_key};
 use heronry_rows::Key;
@@ -204,9 +204,11 @@ impl<H: Hooks> Router<'_, H> {
                 Disposition::Deliver(indexes) => indexes.first().copied(),
                 _ => None,
             },
-            Kind::Iq(_) | Kind::Presence(_) => to
-                .resource()
-                .and_then(|resource| self.engine.sessions.of_resource(account.as_str(), resource)),
+            Kind::Iq(_) | Kind::Presence(_) => to.resource().and_then(|resource| {
+                self.engine
+                    .sessions
+                    .of_resource(Awake::admitted(account.as_str()), resource)
+            }),
         };
         if let Some(index) = index {
             self.engine.enqueue_durably(transaction, index, stanza, io);

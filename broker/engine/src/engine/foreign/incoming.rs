@@ -7,7 +7,7 @@ use crate::engine::account::subscription::states::Verb;
 use crate::engine::account::{amp, blocking_reports, multicast};
 use crate::engine::rights::Party;
 use crate::engine::session::Receipt;
-use crate::engine::{Engine, Hooks, Io, Output, RefusalReason, Router, Service, SessionIndex, Transaction};
+use crate::engine::{Awake, Engine, Hooks, Io, Output, RefusalReason, Router, Service, SessionIndex, Transaction};
 use crate::feature::PUBLIC_REQUESTS;
 use crate::feature::Target;
 use crate::link::{Forward, Origin};
@@ -31,7 +31,7 @@ impl Engine {
             Some(_) => limits.component.connections_max,
             None => limits.federation.domain_streams_max,
         };
-        if self.sessions.of_account(domain.as_str()).len() >= max {
+        if self.sessions.of_account(Awake::admitted(domain.as_str())).len() >= max {
             io.count_refusal(RefusalReason::SessionsPerDomain);
             return Err(StanzaError::resource_constraint().with_text("this domain has too many connections"));
         }

@@ -16,7 +16,7 @@ use crate::devices::events::{Arrival, ConnectionEvent, is_event_topic, protocol_
 use crate::engine::hooks::ClientIndex;
 use crate::engine::session::Session;
 use crate::engine::streams::{self, Claim, Entry};
-use crate::engine::{Engine, Io, SessionIndex, Transaction};
+use crate::engine::{AllAwake, Engine, Io, SessionIndex, Transaction};
 use crate::identity::SessionIdentity;
 use crate::link::mqtt::{DeviceState, Message, client_id};
 use crate::policy::Subject;
@@ -201,7 +201,7 @@ impl Engine {
     }
 
     /// Does the next slice of a review, if there is one.
-    pub(crate) fn review_connections(&mut self, clients: &impl ClientIndex, io: &mut Io<'_>) {
+    pub(crate) fn review_connections(&mut self, all: AllAwake, clients: &impl ClientIndex, io: &mut Io<'_>) {
         let Some(review) = self.connections.review.take() else {
             return;
         };
@@ -223,7 +223,10 @@ impl Engine {
         self.connections.review = match review {
             Review::Sessions(first) if self.sessions.is_beyond(first) => {
                 let last = (first..first + REVIEWED).find(|number| {
-                    let session = self.sessions.numbered(*number..number + 1).find(|it| it.is_attached());
+                    let session = self
+                        .sessions
+                        .numbered(all, *number..number + 1)
+                        .find(|it| it.is_attached());
                     let found = session.map(|session| (session.full.clone(), session.identity.clone()));
                     found.is_some_and(|(full, identity)| visit(self, full.as_str(), false, &identity))
                 });

@@ -17,7 +17,7 @@ use crate::engine::account::stored::{Lateness, is_storable, lateness};
 use crate::engine::session::{Drain, Item, QueueRow, Queued, Session, Stage, queue_key, queue_prefix, session_key};
 use crate::engine::stanzas::deliver::is_stored;
 use crate::engine::stanzas::executed::executed_key;
-use crate::engine::{BatchNo, Effect, Engine, Event, Hooks, Io, Output, Router, SessionIndex, Transaction};
+use crate::engine::{Awake, BatchNo, Effect, Engine, Event, Hooks, Io, Output, Router, SessionIndex, Transaction};
 use crate::link::ToEdge;
 use heronry_rows::{Key, Rows, Timestamp, Value, Write};
 use heronry_xmpp::jid::BareJid;
@@ -289,7 +289,7 @@ impl Engine {
         io.report_end(session.full.as_str(), reason);
         // The session may have replaced another one that left messages for it.
         stored |= !took
-            && !self.sessions.of_account(account.as_str()).is_empty()
+            && !self.sessions.of_account(Awake::admitted(account.as_str())).is_empty()
             && self.stored_count(transaction, &account, io).messages > 0;
         if stored && heir == Heir::Account {
             self.offer_stored(transaction, &account);
@@ -345,7 +345,7 @@ impl Engine {
     /// XEP-0012: records the time at which the last session of an account ends.
     fn note_last_activity(&mut self, transaction: &mut Transaction, account: &BareJid, io: &Io<'_>) {
         let is_noted = self.feature_level >= crate::levels::LAST_ACTIVITY
-            && self.sessions.of_account(account.as_str()).is_empty()
+            && self.sessions.of_account(Awake::admitted(account.as_str())).is_empty()
             && !is_anonymous(account);
         if !is_noted {
             return;
@@ -421,7 +421,11 @@ impl Engine {
 
     /// Delivers stored messages to another resource, if one takes them.
     pub(crate) fn offer_stored(&mut self, transaction: &mut Transaction, account: &BareJid) {
-        let mut indexes = self.sessions.of_account(account.as_str()).iter().copied();
+        let mut indexes = self
+            .sessions
+            .of_account(Awake::admitted(account.as_str()))
+            .iter()
+            .copied();
         if let Some(index) = indexes.rfind(|index| self.sessions.is(*index, Session::takes_bare)) {
             self.expect_stored(transaction, index);
         }

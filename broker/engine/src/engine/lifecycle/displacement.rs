@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use crate::engine::session::Session;
-use crate::engine::{Hooks, Io, Router, SessionIndex, Transaction};
+use crate::engine::{Awake, Hooks, Io, Router, SessionIndex, Transaction};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stream::StreamError;
 
@@ -24,7 +24,7 @@ impl<H: Hooks> Router<'_, H> {
         io: &mut Io<'_>,
     ) -> bool {
         let max = self.engine.config.limits.sessions_per_account_max;
-        while self.engine.sessions.of_account(account.as_str()).len() >= max {
+        while self.engine.sessions.of_account(Awake::admitted(account.as_str())).len() >= max {
             let Some(index) = self.session_to_displace(account, io) else {
                 return false;
             };
@@ -37,7 +37,12 @@ impl<H: Hooks> Router<'_, H> {
     /// The session that lost its socket first, or else the connected one with the oldest unconfirmed delivery, if that
     /// is older than [`UNCONFIRMED_MAX`].
     fn session_to_displace(&self, account: &BareJid, io: &Io<'_>) -> Option<SessionIndex> {
-        let indexes = self.engine.sessions.of_account(account.as_str()).iter().copied();
+        let indexes = self
+            .engine
+            .sessions
+            .of_account(Awake::admitted(account.as_str()))
+            .iter()
+            .copied();
         let earliest = |since: &dyn Fn(&Session) -> Option<u64>| {
             let dated = indexes
                 .clone()

@@ -14,7 +14,7 @@ use crate::engine::ServiceTask;
 use crate::engine::account::registration::by_owner::OwnersChange;
 use crate::engine::hooks::{Cause, Clients};
 use crate::engine::session::Receipt;
-use crate::engine::{Administer, BatchNo, Effect, Engine, Hooks, Io, Output, Router, Service, Transaction};
+use crate::engine::{Administer, Awake, BatchNo, Effect, Engine, Hooks, Io, Output, Router, Service, Transaction};
 use crate::link::mqtt::{Action, Request};
 use crate::link::{Conn, EdgeId, Forward, SessionId};
 use crate::rows::Counted;
@@ -145,7 +145,12 @@ impl<H: Hooks> Router<'_, H> {
         if !self.engine.has_endings() {
             return;
         }
-        for index in self.engine.sessions.of_account(account.as_str()).to_vec() {
+        for index in self
+            .engine
+            .sessions
+            .of_account(Awake::admitted(account.as_str()))
+            .to_vec()
+        {
             if let Some(session) = self.engine.sessions.get(index) {
                 self.end_now(&Subject::Session(session.id), io);
             }

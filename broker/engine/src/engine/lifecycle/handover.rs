@@ -14,7 +14,7 @@ use crate::engine::account::amp::Rules;
 use crate::engine::account::delivery;
 use crate::engine::account::stored::{is_storable, stored_key};
 use crate::engine::session::{Session, SessionRow, session_key};
-use crate::engine::{Engine, Io, Loss, SessionIndex, Transaction};
+use crate::engine::{Awake, Engine, Io, Loss, SessionIndex, Transaction};
 use heronry_rows::{Key, Timestamp};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{Stanza, StanzaError};
@@ -34,7 +34,7 @@ impl Engine {
         before: Option<SessionIndex>,
         io: &mut Io<'_>,
     ) -> Option<SessionIndex> {
-        let indexes = self.sessions.of_account(account.as_str()).to_vec();
+        let indexes = self.sessions.of_account(Awake::admitted(account.as_str())).to_vec();
         if indexes.len() < 2 || !(self.alone || self.feature_level >= crate::levels::HANDOVER) {
             return None;
         }

@@ -19,7 +19,7 @@ use crate::engine::session::{
     Inbound, ManagedRow, Outbound, QueueRow, Session, SessionRow, Stage, WAITING, queue_key, queue_prefix, session_key,
 };
 use crate::engine::terms::lost::{Resumption, refusal};
-use crate::engine::{Conflict, Hooks, Io, Output, RefusalReason, Router, Service, SessionIndex, Transaction};
+use crate::engine::{Awake, Conflict, Hooks, Io, Output, RefusalReason, Router, Service, SessionIndex, Transaction};
 use crate::identity::{LoginGrant, SessionIdentity};
 use crate::link::{Binding, Conn, EdgeId, Managed, ResumeRefused, SessionFlags, SessionId, ToEdge};
 use heronry_rows::Rows;
@@ -162,7 +162,12 @@ impl<H: Hooks> Router<'_, H> {
     }
 
     fn bound_already(&self, edge: EdgeId, conn: Conn, account: &BareJid) -> Option<SessionIndex> {
-        let mut indexes = self.engine.sessions.of_account(account.as_str()).iter().copied();
+        let mut indexes = self
+            .engine
+            .sessions
+            .of_account(Awake::admitted(account.as_str()))
+            .iter()
+            .copied();
         let is_at_conn = |session: &Session| session.edge == edge && session.conn == conn;
         indexes.find(|index| self.engine.sessions.is(*index, is_at_conn))
     }
@@ -200,7 +205,10 @@ impl<H: Hooks> Router<'_, H> {
                 .map_err(|_| StanzaError::bad_request())?,
             None => self.generated(account, io)?,
         };
-        let former = self.engine.sessions.of_resource(account.as_str(), full.resource());
+        let former = self
+            .engine
+            .sessions
+            .of_resource(Awake::admitted(account.as_str()), full.resource());
         let takes_over = former.is_some_and(|former| self.engine.sessions.is(former, Session::is_attached))
             && (wanted.own || self.engine.config.conflict != Conflict::Rename);
         if !takes_over {

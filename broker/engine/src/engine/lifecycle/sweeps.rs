@@ -83,7 +83,11 @@ impl<H: Hooks> Router<'_, H> {
         if let Some(from) = sweep.next_session {
             let (sessions, to) = (&self.engine.sessions, from.saturating_add(slice as u32));
             sweep.next_session = sessions.is_beyond(to).then_some(to);
-            let endings = Vec::from_iter(sessions.numbered(from..to).filter_map(|it| sweep.ending_of(it)));
+            let endings = Vec::from_iter(
+                sessions
+                    .numbered_if_awake(from..to)
+                    .filter_map(|it| sweep.ending_of(it)),
+            );
             self.engine.queue_endings(endings);
         }
         if sweep.next_client.is_some() || sweep.next_session.is_some() {

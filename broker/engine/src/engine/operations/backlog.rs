@@ -7,7 +7,7 @@
 
 use crate::engine::account::stored::is_storable;
 use crate::engine::session::{Item, QueueRow, queue_key};
-use crate::engine::{Hooks, Io, Router, Transaction};
+use crate::engine::{AllAwake, Hooks, Io, Router, Transaction};
 use crate::link::ShardId;
 use crate::link::pubsub::notice::DEPTH_MAX;
 
@@ -54,13 +54,13 @@ impl<H: Hooks> Router<'_, H> {
 
     /// Writes rows for the messages that are in flight to devices and would be stored if their session ended. Returns
     /// the number of the session with which the next step begins.
-    pub(crate) fn keep_unconfirmed(&mut self, from: u32, io: &mut Io<'_>) -> Option<u32> {
+    pub(crate) fn keep_unconfirmed(&mut self, all: AllAwake, from: u32, io: &mut Io<'_>) -> Option<u32> {
         let (mut number, mut bytes) = (from, 0);
         while number - from < SESSIONS && bytes < KEPT_BYTES && self.engine.sessions.is_beyond(number) {
             let id = self
                 .engine
                 .sessions
-                .numbered(number..number + 1)
+                .numbered(all, number..number + 1)
                 .next()
                 .map(|found| found.id);
             number += 1;

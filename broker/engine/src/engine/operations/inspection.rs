@@ -9,7 +9,7 @@ use crate::browse::{Browse, Browsed, Browsing};
 use crate::devices::{Found, Remote, Search};
 use crate::engine::account::commands::administration::last_login::{self, LastLoginRow};
 use crate::engine::hooks::{ClientIndex, Clients, Nodes};
-use crate::engine::{Administered, Effect, Hooks, Io, Lane, Router, Service as _, SessionInfo, Transaction};
+use crate::engine::{Administered, Awake, Effect, Hooks, Io, Lane, Router, Service as _, SessionInfo, Transaction};
 use crate::identity::Identity;
 use crate::levels;
 use heronry_xmpp::jid::{BareJid, FullJid};
@@ -219,7 +219,10 @@ impl<H: Hooks> Router<'_, H> {
         match question {
             Inspect::Session(full) => {
                 if let Ok(full) = FullJid::parse(&full) {
-                    let index = self.engine.sessions.of_resource(full.bare_str(), full.resource());
+                    let index = self
+                        .engine
+                        .sessions
+                        .of_resource(Awake::admitted(full.bare_str()), full.resource());
                     let session = index.and_then(|index| self.engine.sessions.get(index));
                     findings.conn = session.filter(|found| found.is_attached()).map(|found| found.conn.0);
                     findings.oldest_unconfirmed = session.and_then(|found| found.outbound.oldest()).map(|at| at.0);
@@ -241,7 +244,12 @@ impl<H: Hooks> Router<'_, H> {
                 }
             }
             Inspect::Backlog(()) => findings.lanes = self.backlog(io),
-            Inspect::KeepUnconfirmed(from) => findings.next = self.keep_unconfirmed(from, io),
+            Inspect::KeepUnconfirmed(from) => {
+                findings.next = match self.engine.all_awake() {
+                    Some(all) => self.keep_unconfirmed(all, from, io),
+                    None => Some(from),
+                }
+            }
             Inspect::Devices(search) => return self.engine.search_for_operator(ticket, search, io),
             Inspect::Facts(account) => {
                 let result = self.facts(&account, io).unwrap_or(Administered::Unavailable);
@@ -288,7 +296,7 @@ impl<H: Hooks> Router<'_, H> {
     fn sessions_at(&self, full: &str, io: &Io<'_>) -> Vec<SessionInfo> {
         let (sessions, (account, resource)) = (&self.engine.sessions, full.split_once('/').unwrap_or_default());
         let of_xmpp = sessions
-            .of_resource(account, resource)
+            .of_resource(Awake::admitted(account), resource)
             .and_then(|index| sessions.get(index));
         let of_mqtt = self
             .hooks

@@ -230,13 +230,17 @@ impl<H: Hooks> Router<'_, H> {
                 false => return Ok(None),
             },
             Step::Enter(next) if !is_following => {
-                // Nothing else is evaluated in this round, so the sessions need no slices.
-                let mut session = (next == i32::from(State::Fenced)).then_some(0);
-                if session.is_some() {
+                if next == i32::from(State::Fenced) && !self.engine.is_dormant() {
+                    // What is in flight to a session that sleeps would not be kept.
+                    let Some(all) = self.engine.all_awake() else {
+                        return Ok(None);
+                    };
                     self.drain_effects(io);
-                }
-                while let Some(from) = session {
-                    session = self.keep_unconfirmed(from, io);
+                    // Nothing else is evaluated in this round, so the sessions need no slices.
+                    let mut session = Some(0);
+                    while let Some(from) = session {
+                        session = self.keep_unconfirmed(all, from, io);
+                    }
                 }
                 self.engine.standby.row.state = next;
             }

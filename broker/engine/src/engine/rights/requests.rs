@@ -3,7 +3,7 @@
 use super::Denial;
 use crate::devices::Cause;
 use crate::engine::account::last_activity;
-use crate::engine::{Engine, Io, IqFromStrangers, SessionIndex};
+use crate::engine::{Awake, Engine, Io, IqFromStrangers, SessionIndex};
 use crate::link::Forward;
 use crate::policy::{Subject, Verdict};
 use heronry_xmpp::jid::Jid;
@@ -93,15 +93,18 @@ impl Engine {
     fn explain_directed_presence(&self, sender: &Jid, account: &str) -> Option<String> {
         let is_sender =
             |to: &&Jid| to.bare_str() == sender.bare_str() && (to.is_bare() || sender.is_bare() || *to == sender);
-        self.sessions.of_account(account).iter().find_map(|index| {
-            let session = self.sessions.get(*index)?;
-            let to = session.flags.as_ref()?.directed.iter().find(is_sender)?;
-            let whose = if to.is_bare() {
-                ""
-            } else {
-                ", which admits only that client"
-            };
-            Some(format!("{} has sent directed presence to {to}{whose}", session.full))
-        })
+        self.sessions
+            .of_account(Awake::admitted(account))
+            .iter()
+            .find_map(|index| {
+                let session = self.sessions.get(*index)?;
+                let to = session.flags.as_ref()?.directed.iter().find(is_sender)?;
+                let whose = if to.is_bare() {
+                    ""
+                } else {
+                    ", which admits only that client"
+                };
+                Some(format!("{} has sent directed presence to {to}{whose}", session.full))
+            })
     }
 }

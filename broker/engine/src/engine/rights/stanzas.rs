@@ -8,7 +8,7 @@ use super::{
     may_write,
 };
 use crate::engine::account::gateway_store;
-use crate::engine::{Config, Engine, Io, SessionIndex};
+use crate::engine::{Awake, Config, Engine, Io, SessionIndex};
 use crate::identity::SessionIdentity;
 use crate::link::Forward;
 use crate::link::address::{NodeAddress, node_of_notification};
@@ -318,7 +318,7 @@ impl Engine {
         let account = jid.to_bare();
         let addressed = jid
             .resource()
-            .and_then(|resource| self.sessions.of_resource(account.as_str(), resource));
+            .and_then(|resource| self.sessions.of_resource(Awake::admitted(account.as_str()), resource));
         let index = addressed.or_else(|| self.most_available(&account));
         if let Some(session) = index.and_then(|index| self.sessions.get(index)) {
             return Ok(session.identity.clone());

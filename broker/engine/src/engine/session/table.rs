@@ -8,6 +8,7 @@ use std::time::Duration;
 use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
 
 use crate::engine::session::{Drain, Session};
+use crate::engine::{AllAwake, Awake};
 use crate::link::{Conn, EdgeId, Origin, SessionId};
 
 /// The index of a session in the slab.
@@ -81,7 +82,7 @@ impl Sessions {
         self.until.len()
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = (SessionIndex, &Session)> {
+    pub fn iter(&self, _: AllAwake) -> impl Iterator<Item = (SessionIndex, &Session)> {
         // A slab never holds more than u32::MAX sessions: see `insert`.
         let slab = self.slab.iter().enumerate();
         slab.filter_map(|(n, session)| Some((SessionIndex(n as u32), session.as_deref()?)))
@@ -107,7 +108,12 @@ impl Sessions {
     }
 
     /// The sessions whose slab indexes are in this range ([`is_beyond`](Self::is_beyond) finds the end).
-    pub(crate) fn numbered(&self, numbers: Range<u32>) -> impl Iterator<Item = &Session> {
+    pub(crate) fn numbered(&self, _: AllAwake, numbers: Range<u32>) -> impl Iterator<Item = &Session> {
+        self.numbered_if_awake(numbers)
+    }
+
+    /// The same at any time, for a walk whose work is also done for each session that wakes later.
+    pub fn numbered_if_awake(&self, numbers: Range<u32>) -> impl Iterator<Item = &Session> {
         let end = (numbers.end as usize).min(self.slab.len());
         let slab = self.slab.get(numbers.start as usize..end);
         slab.into_iter().flatten().filter_map(Option::as_deref)
@@ -172,14 +178,13 @@ impl Sessions {
         (session.edge == edge && session.conn == conn && session.is_attached()).then_some(index)
     }
 
-    /// The sessions of an account, oldest first. The account has to be [awake](crate::engine::Engine::wake_account), which the
-    /// test kit checks in every step.
+    /// The sessions of an account, oldest first.
     #[inline]
-    pub fn of_account(&self, bare: &str) -> &[SessionIndex] {
-        let indexes = self.of_account_if_awake(bare);
+    pub fn of_account(&self, account: Awake<'_>) -> &[SessionIndex] {
+        let indexes = self.of_account_if_awake(account.as_str());
         #[cfg(feature = "testkit")]
         if let Some(touched) = self.touched.as_ref().filter(|_| indexes.is_empty()) {
-            touched.note_missed(bare);
+            touched.note_missed(account.as_str());
         }
         indexes
     }
@@ -213,8 +218,8 @@ impl Sessions {
     }
 
     /// The session of an account with this resource.
-    pub fn of_resource(&self, bare: &str, resource: &str) -> Option<SessionIndex> {
-        let mut indexes = self.of_account(bare).iter().copied();
+    pub fn of_resource(&self, account: Awake<'_>, resource: &str) -> Option<SessionIndex> {
+        let mut indexes = self.of_account(account).iter().copied();
         indexes.find(|index| self.is(*index, |session| session.full.resource() == resource))
     }
 
@@ -285,7 +290,10 @@ impl Sessions {
 
     pub(crate) fn remove(&mut self, index: SessionIndex) -> Option<Session> {
         let full = self.get(index)?.full.clone();
-        let others = self.of_account(full.bare_str()).iter().filter(|other| **other != index);
+        let others = self
+            .of_account_if_awake(full.bare_str())
+            .iter()
+            .filter(|other| **other != index);
         self.set_account(full.bare_str(), others.copied().collect());
         let session = *self.slab.get_mut(index.0 as usize)?.take()?;
         self.free.push(index);

@@ -65,7 +65,9 @@ impl<H: Hooks> Router<'_, H> {
             return self.engine.pipeline.uncommitted();
         }
         self.administration().tick_commands(io);
-        self.engine.tick_components(io);
+        if let Some(all) = self.engine.all_awake() {
+            self.engine.tick_components(all, io);
+        }
         self.engine.store_all_waiting(io);
         let has_deliveries = self.engine.keep_deliveries(io);
         let effects = self.drain_effects(io);

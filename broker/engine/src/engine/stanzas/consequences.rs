@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::engine::hooks::Nodes;
-use crate::engine::{Effect, Engine, Event, Hooks, Io, Output, Router, SessionIndex, Transaction};
+use crate::engine::{Awake, Effect, Engine, Event, Hooks, Io, Output, Router, SessionIndex, Transaction};
 use crate::feature::{Audience, Consequence, Said};
 use crate::link::{SessionFlags, ToEdge};
 use heronry_rows::Timestamp;
@@ -84,7 +84,12 @@ impl<H: Hooks> Router<'_, H> {
                 Consequence::Registration(effect) => self.engine.enqueue_registration(transaction, *effect, io),
                 Consequence::Blocks(any) => {
                     self.engine.note_blocks(transaction, account, any, io);
-                    for index in self.engine.sessions.of_account(account.as_str()).to_vec() {
+                    for index in self
+                        .engine
+                        .sessions
+                        .of_account(Awake::admitted(account.as_str()))
+                        .to_vec()
+                    {
                         if let Some(session) = self.engine.sessions.get_mut(index) {
                             session.blocks = any;
                         }
@@ -140,7 +145,11 @@ impl Engine {
 
     /// The sessions of an account that are in the audience.
     pub(crate) fn audience(&self, account: &BareJid, audience: Audience) -> Vec<SessionIndex> {
-        let indexes = self.sessions.of_account(account.as_str()).iter().copied();
+        let indexes = self
+            .sessions
+            .of_account(Awake::admitted(account.as_str()))
+            .iter()
+            .copied();
         let is_in = |index: &SessionIndex| self.sessions.get(*index).is_some_and(|session| session.is_in(audience));
         indexes.filter(is_in).collect()
     }
@@ -170,7 +179,7 @@ impl Engine {
 
     /// The presence of each available resource of an account.
     pub(crate) fn shown_by(&self, account: &BareJid) -> Vec<(SessionIndex, Arc<Stanza>)> {
-        let indexes = self.sessions.of_account(account.as_str()).iter();
+        let indexes = self.sessions.of_account(Awake::admitted(account.as_str())).iter();
         indexes
             .filter_map(|index| Some((*index, Arc::clone(self.sessions.get(*index)?.presence.as_ref()?))))
             .collect()

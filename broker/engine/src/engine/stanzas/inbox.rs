@@ -14,7 +14,7 @@ use crate::engine::hooks::{Clients, Nodes};
 use crate::engine::rights::{Denial, DeviceRequest, WritePermit};
 use crate::engine::session::Receipt;
 use crate::engine::{
-    Effect, Engine, Event, Hooks, Io, Output, RefusalReason, Router, Service, SessionIndex, Transaction,
+    Awake, Effect, Engine, Event, Hooks, Io, Output, RefusalReason, Router, Service, SessionIndex, Transaction,
 };
 use crate::feature::{self, Target};
 use crate::link::{Forward, Origin, ShardId};
@@ -308,7 +308,10 @@ impl<H: Hooks> Router<'_, H> {
         let Some(resource) = to.resource() else {
             return self.request_to_account(transaction, &account, request, forward, receipt, io);
         };
-        let addressed = self.engine.sessions.of_resource(account.as_str(), resource);
+        let addressed = self
+            .engine
+            .sessions
+            .of_resource(Awake::admitted(account.as_str()), resource);
         // RFC 6121 §8.5.3.1: a resource that takes no request from the sender appears not to exist.
         if request && let Err(why) = self.engine.may_request(addressed, forward, io) {
             self.engine.report_undelivered(stanza, to, why, io);
@@ -417,7 +420,11 @@ impl<H: Hooks> Router<'_, H> {
 impl Engine {
     /// Whether a message that MQTT clients have taken goes to XMPP sessions as well. It is not stored for later ones.
     pub(crate) fn is_also_for_sessions(&self, to: &Jid, disposition: &Disposition<SessionIndex>) -> bool {
-        let is_bound = |resource| self.sessions.of_resource(to.bare_str(), resource).is_some();
+        let is_bound = |resource| {
+            self.sessions
+                .of_resource(Awake::admitted(to.bare_str()), resource)
+                .is_some()
+        };
         matches!(disposition, Disposition::Deliver(_)) && to.resource().is_none_or(is_bound)
     }
 
@@ -468,7 +475,7 @@ impl Engine {
     pub fn dispose(&self, kind: MessageType, to: &Jid, account: &BareJid, io: &Io<'_>) -> Disposition<SessionIndex> {
         let addressed = to
             .resource()
-            .and_then(|resource| self.sessions.of_resource(account.as_str(), resource));
+            .and_then(|resource| self.sessions.of_resource(Awake::admitted(account.as_str()), resource));
         if addressed.is_some() {
             return delivery::message(kind, true, addressed, &[], true);
         }
@@ -479,7 +486,7 @@ impl Engine {
 
     /// The resources of an account, as the delivery rules see them.
     pub(crate) fn resources(&self, account: &BareJid) -> Vec<Resource<SessionIndex>> {
-        let indexes = self.sessions.of_account(account.as_str()).iter();
+        let indexes = self.sessions.of_account(Awake::admitted(account.as_str())).iter();
         let resource = |index: &SessionIndex| {
             self.sessions.get(*index).map(|session| Resource {
                 place: *index,

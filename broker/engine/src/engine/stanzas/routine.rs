@@ -8,7 +8,7 @@
 use crate::engine::account::amp;
 use crate::engine::hooks::{Archives, ClientIndex};
 use crate::engine::session::Session;
-use crate::engine::{Engine, Hooks};
+use crate::engine::{Awake, Engine, Hooks};
 use crate::link::{SessionId, ToPeer, ToShard};
 use heronry_xmpp::stanza::{Kind, MessageType, Stanza};
 
@@ -67,7 +67,7 @@ impl Engine {
         let Some(to) = &stanza.to else { return false };
         self.config.serves(to.domain())
             && self
-                .sessions_of_account(sender.full.bare_str())
+                .sessions_of_account(sender.awake())
                 .all(|session| self.is_plain::<H::Archives>(session, stanza))
             && (self.config.shard_of(to.bare_str()) != self.id || self.is_routine_to_receive(hooks, stanza))
     }
@@ -79,7 +79,9 @@ impl Engine {
             return false;
         };
         let mut is_taken = false;
-        for session in self.sessions_of_account(to.bare_str()) {
+        // Nothing for an account that sleeps is routine.
+        let indexes = self.sessions.of_account_if_awake(to.bare_str()).iter();
+        for session in indexes.filter_map(|index| self.sessions.get(*index)) {
             let needs_commit = !self.alone && self.fails_with(session.edge.node) && !self.copies.protects(session);
             if needs_commit || session.has_inbox() || !self.is_plain::<H::Archives>(session, stanza) {
                 return false;
@@ -104,9 +106,9 @@ impl Engine {
 
     /// The sessions of an account, each of which may get a carbon copy.
     #[inline]
-    pub(crate) fn sessions_of_account(&self, bare: &str) -> impl Iterator<Item = &Session> {
+    pub(crate) fn sessions_of_account(&self, account: Awake<'_>) -> impl Iterator<Item = &Session> {
         self.sessions
-            .of_account(bare)
+            .of_account(account)
             .iter()
             .filter_map(|index| self.sessions.get(*index))
     }

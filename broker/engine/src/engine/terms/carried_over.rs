@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use crate::engine::lifecycle::endings::{Ending, Subject};
 use crate::engine::session::{Queued, Session};
-use crate::engine::{BatchNo, Engine, Hooks, Io, Role, Router, SessionIndex, Sessions, Transaction};
+use crate::engine::{Awake, BatchNo, Engine, Hooks, Io, Role, Router, SessionIndex, Sessions, Transaction};
 use crate::failure_domains::FailureDomains;
 use crate::link::{Attachment, Delivery, EdgeId, Knowledge, NodeId, Origin, SessionId, Term, ToReplica, UnderWay};
 use heronry_xmpp::jid::FullJid;
@@ -284,7 +284,7 @@ impl<H: Hooks> Router<'_, H> {
         let account = full.bare();
         let sessions = &self.engine.sessions;
         let is_repeated = |origin| {
-            let mut others = sessions.of_account(account.as_str()).iter();
+            let mut others = sessions.of_account(Awake::admitted(account.as_str())).iter();
             others.any(|index| sessions.is(*index, |session| session.has_had(origin)))
         };
         let unattended: Vec<Delivery> = unreleased

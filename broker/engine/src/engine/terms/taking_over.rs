@@ -144,7 +144,9 @@ impl<H: Hooks> Router<'_, H> {
             takeover.idle.pop_front_if(|first| first == name);
             if let Some(done) = takeover.accounts.remove(name) {
                 done.ids.iter().for_each(|id| drop(takeover.by_session.remove(id)));
-                if done.was_missed && self.engine.sessions_of_account(name).any(Session::is_attached) {
+                let sessions = &self.engine.sessions;
+                let mut indexes = sessions.of_account_if_awake(name).iter();
+                if done.was_missed && indexes.any(|index| sessions.is(*index, Session::is_attached)) {
                     self.services().account_wakes(&done.account, io);
                     self.perform_ready(io);
                 }

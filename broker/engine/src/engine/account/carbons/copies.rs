@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::engine::account::delivery::Disposition;
-use crate::engine::{Engine, Io, SessionIndex, Transaction};
+use crate::engine::{Awake, Engine, Io, SessionIndex, Transaction};
 use crate::feature::Audience;
 use crate::link::{Forward, Origin};
 use heronry_xmpp::jid::BareJid;
@@ -53,7 +53,7 @@ impl Engine {
         // A message from one of the account's own resources was copied when it was sent.
         let from = stanza.from.as_ref();
         let own = from.is_some_and(|from| from.bare_str() == account.as_str());
-        if !own && self.sessions.of_account(account.as_str()).len() > indexes.len() {
+        if !own && self.sessions.of_account(Awake::admitted(account.as_str())).len() > indexes.len() {
             let origin = Origin::Frame { session, frame };
             self.copy(transaction, account, indexes, Direction::Received, origin, stanza, io);
         }

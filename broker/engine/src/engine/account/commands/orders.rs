@@ -25,7 +25,8 @@ use crate::engine::session::Receipt;
 use crate::engine::shards::revocations::fleet_timed_out;
 use crate::engine::stanzas::frames::revocation_timed_out;
 use crate::engine::{
-    Act, Audit, Collector, Effect, Gathering, Hooks, Io, Next, Output, RefusalReason, SessionIndex, Transaction,
+    Act, AllAwake, Audit, Awake, Collector, Effect, Gathering, Hooks, Io, Next, Output, RefusalReason, SessionIndex,
+    Transaction,
 };
 use crate::link::{Forward, Origin, SessionId, ShardId};
 use heronry_rows::Rows;
@@ -278,16 +279,22 @@ impl<H: Hooks> Administration<'_, H> {
         if !order.is_for(from, &config) {
             return Err(StanzaError::forbidden());
         }
+        // An order has waited for the pass of a new term.
+        let awake = self.engine.all_awake().ok_or_else(StanzaError::resource_constraint)?;
         let mut outcome = Outcome::default();
         match task {
             Task::Count(users) => match AccountListing::count(users, self.slots()) {
                 Some(listing) => return Ok(Part::ToRead(Box::new(listing.of_domain(only)))),
-                None => outcome.add_field(users.fields().0, self.present(users, only, io).len().to_string()),
+                None => outcome.add_field(users.fields().0, self.present(awake, users, only, io).len().to_string()),
             },
             Task::List(users) => match AccountListing::list(users, self.slots(), order.max) {
                 Some(listing) => return Ok(Part::ToRead(Box::new(listing.of_domain(only)))),
                 None => {
-                    let present = self.present(users, only, io).into_iter().take(order.max).collect();
+                    let present = self
+                        .present(awake, users, only, io)
+                        .into_iter()
+                        .take(order.max)
+                        .collect();
                     outcome.fields.insert(users.fields().1.to_owned(), present);
                 }
             },
@@ -296,7 +303,7 @@ impl<H: Hooks> Administration<'_, H> {
             }
             Task::Stop(_) if order.text.is_empty() => {}
             Task::Announce | Task::Stop(_) => {
-                if !self.announce(stanza.to.as_ref(), &order.text, 0, only) {
+                if !self.announce(awake, stanza.to.as_ref(), &order.text, 0, only) {
                     outcome.fails("too many announcements are under way");
                 }
             }
@@ -310,7 +317,7 @@ impl<H: Hooks> Administration<'_, H> {
             Task::Set(Notice::OfTheDay) | Task::EditOfTheDay => {
                 let corrected = task == Task::EditOfTheDay;
                 let (since, is_new) = self.set_notice(Notice::OfTheDay, &order.text, corrected, io);
-                if is_new && !self.announce(stanza.to.as_ref(), &order.text, since, None) {
+                if is_new && !self.announce(awake, stanza.to.as_ref(), &order.text, since, None) {
                     outcome.fails("too many announcements are under way: whoever is there hears of it later");
                 }
             }
@@ -385,8 +392,11 @@ impl<H: Hooks> Administration<'_, H> {
         let account = subject.to_bare();
         let sessions = &self.engine.sessions;
         let indexes = match subject.resource() {
-            Some(resource) => sessions.of_resource(account.as_str(), resource).into_iter().collect(),
-            None => sessions.of_account(account.as_str()).to_vec(),
+            Some(resource) => sessions
+                .of_resource(Awake::admitted(account.as_str()), resource)
+                .into_iter()
+                .collect(),
+            None => sessions.of_account(Awake::admitted(account.as_str())).to_vec(),
         };
         let has_clients = self.router().clients().end(subject, "ended-by-admin", io);
         if indexes.is_empty() {
@@ -434,7 +444,7 @@ impl<H: Hooks> Administration<'_, H> {
         let roster = row.and_then(|row| RosterRow::decode(row).ok()).unwrap_or_default();
         outcome.add_field("accountjids", account.as_str());
         outcome.add_field("rostersize", roster.items.to_string());
-        for session in self.engine.sessions_of_account(account.as_str()) {
+        for session in self.engine.sessions_of_account(Awake::admitted(account.as_str())) {
             outcome.add_field("onlineresources", session.full.resource());
         }
     }
@@ -444,8 +454,8 @@ impl<H: Hooks> Administration<'_, H> {
     }
 
     /// The accounts that are online, active or idle: of one domain, or of all.
-    fn present(&self, users: Users, only: Option<&str>, io: &Io<'_>) -> HashSet<String> {
-        let all = || self.engine.sessions.iter().map(|(_, session)| session);
+    fn present(&self, awake: AllAwake, users: Users, only: Option<&str>, io: &Io<'_>) -> HashSet<String> {
+        let all = || self.engine.sessions.iter(awake).map(|(_, session)| session);
         let sessions = || all().filter(|session| !session.is_domain());
         let online = || sessions().map(|session| session.full.bare_str());
         let is_here = |account: &&str| self.engine.config.shard_of(account) == self.engine.id;
@@ -474,13 +484,13 @@ impl<H: Hooks> Administration<'_, H> {
 
     /// §4.23: queues an announcement for the available resources of one domain or of all, and returns whether there was
     /// room. `since` is the time when a message of the day was set, and 0 for other announcements.
-    fn announce(&mut self, from: Option<&Jid>, text: &str, since: u64, only: Option<&str>) -> bool {
+    fn announce(&mut self, awake: AllAwake, from: Option<&Jid>, text: &str, since: u64, only: Option<&str>) -> bool {
         if self.engine.commands.announcements.len() >= ANNOUNCEMENTS_MAX {
             return false;
         }
         let mut message = headline(text);
         message.from = from.cloned();
-        let sessions = self.engine.sessions.iter();
+        let sessions = self.engine.sessions.iter(awake);
         let available = sessions.filter(|(_, session)| session.presence.is_some());
         let available = available.filter(|(_, session)| only.is_none_or(|only| session.full.domain() == only));
         let left = available.map(|(_, session)| session.id).collect();

@@ -20,7 +20,8 @@ use crate::engine::hooks::{Cause, ClientIndex, Clients, Nodes, Streams as _};
 use crate::engine::lifecycle::endings::Ending;
 use crate::engine::terms::waiting::Work;
 use crate::engine::{
-    Effect, Engine, Findings, HeldToken, Hooks, Inspect, Io, Output, Phase, Restore, Router, TraceStep, Transaction,
+    Awake, Effect, Engine, Findings, HeldToken, Hooks, Inspect, Io, Output, Phase, Restore, Router, TraceStep,
+    Transaction,
 };
 use crate::identity::IdentityChange;
 use crate::link::streams;
@@ -498,7 +499,12 @@ impl<H: Hooks> Router<'_, H> {
         io: &mut Io<'_>,
     ) {
         self.clients().expel(transaction, account, reason, io);
-        for index in self.engine.sessions.of_account(account.as_str()).to_vec() {
+        for index in self
+            .engine
+            .sessions
+            .of_account(Awake::admitted(account.as_str()))
+            .to_vec()
+        {
             self.engine.expel(transaction, index, error.clone(), reason, io);
         }
     }

@@ -6,7 +6,7 @@ use super::Administered;
 use crate::engine::account::stored::{StoredCountRow, stored_count_key, stored_prefix};
 use crate::engine::hooks::{ClientIndex, Clients};
 use crate::engine::session::Session;
-use crate::engine::{Hooks, Io, Loss, Router, Transaction};
+use crate::engine::{Awake, Hooks, Io, Loss, Router, Transaction};
 use crate::link::NodeId;
 use heronry_rows::{Rows, RowsError};
 use heronry_xmpp::jid::{BareJid, FullJid};
@@ -89,15 +89,22 @@ impl<H: Hooks> Router<'_, H> {
                 let (sessions, next) = page_of_clients("", skipped);
                 return Administered::Sessions { sessions, next };
             }
+            // The request has waited for the pass.
+            let Some(all) = self.engine.all_awake() else {
+                return Administered::Unavailable;
+            };
             let clients = (self.engine.mqtt_sessions() != (0, 0)).then_some(FIRST_CLIENT);
             let end = from.saturating_add(PAGE);
-            let numbered = self.engine.sessions.numbered(from..end);
+            let numbered = self.engine.sessions.numbered(all, from..end);
             let sessions = numbered.map(SessionInfo::from).collect();
             let next = self.engine.sessions.is_beyond(end).then_some(from + PAGE).or(clients);
             return Administered::Sessions { sessions, next };
         };
         // The first page has all XMPP sessions, of which an account has few.
-        let of_xmpp = self.engine.sessions_of_account(account.as_str()).filter(|_| from == 0);
+        let of_xmpp = self
+            .engine
+            .sessions_of_account(Awake::admitted(account.as_str()))
+            .filter(|_| from == 0);
         let (mut sessions, next) = page_of_clients(account.as_str(), from);
         sessions.splice(..0, of_xmpp.map(SessionInfo::from));
         Administered::Sessions { sessions, next }
@@ -114,7 +121,11 @@ impl<H: Hooks> Router<'_, H> {
     ) -> Administered {
         let client = account.with_resource(resource);
         let is_client = client.is_ok_and(|client| self.clients().end(&client.into(), "ended-by-operator", io));
-        let Some(index) = self.engine.sessions.of_resource(account.as_str(), resource) else {
+        let Some(index) = self
+            .engine
+            .sessions
+            .of_resource(Awake::admitted(account.as_str()), resource)
+        else {
             return if is_client {
                 Administered::Done
             } else {

@@ -15,7 +15,7 @@ use crate::engine::hooks::{ClientIndex, Nodes};
 use crate::engine::session::Session;
 use crate::engine::terms::waiting::Work;
 use crate::engine::{
-    Departure, Effect, Engine, Hooks, Io, PendingBroadcast, Router, Service, SessionIndex, Transaction,
+    Awake, Departure, Effect, Engine, Hooks, Io, PendingBroadcast, Router, Service, SessionIndex, Transaction,
 };
 use crate::feature::Audience;
 use crate::link::{Origin, PresenceBroadcast, ShardId, ToPeer};
@@ -303,7 +303,7 @@ impl<H: Hooks> Router<'_, H> {
         let asked = |session: &&Session| to.resource().is_none_or(|resource| session.full.resource() == resource);
         let indexes = match self.engine.blocks(&account, prober, io) {
             true => &[][..],
-            false => self.engine.sessions.of_account(account.as_str()),
+            false => self.engine.sessions.of_account(Awake::admitted(account.as_str())),
         };
         let sessions = indexes.iter().filter_map(|index| self.engine.sessions.get(*index));
         let mut answers: Vec<Stanza> = if sees && to.resource().is_none() {
@@ -368,9 +368,10 @@ impl Engine {
             Some(PendingBroadcast::Frame(_, frame)) => Some(*frame),
             _ => None,
         };
-        let is_last = self
-            .sessions_of_account(account.as_str())
-            .all(|session| session.priority.is_none());
+        let is_last = self.sessions.is(index, |session| {
+            self.sessions_of_account(session.awake())
+                .all(|other| other.priority.is_none())
+        });
         transaction.departures.push(Departure {
             session: id,
             full,
@@ -501,7 +502,11 @@ impl Engine {
     /// §8.5.2.1.2, §8.5.3: every available resource of a bare JID; the resource of a full JID.
     pub fn shown_to(&self, to: &Jid) -> Vec<SessionIndex> {
         match to.resource() {
-            Some(resource) => self.sessions.of_resource(to.bare_str(), resource).into_iter().collect(),
+            Some(resource) => self
+                .sessions
+                .of_resource(Awake::admitted(to.bare_str()), resource)
+                .into_iter()
+                .collect(),
             None => delivery::presence(&self.resources(&to.to_bare())),
         }
     }

@@ -7,7 +7,7 @@ use prost::Message;
 
 use crate::engine::account::blocking;
 use crate::engine::session::{SessionFlagsRow, SessionRow, session_key};
-use crate::engine::{Engine, Hooks, Io, RefusalReason, Router, SessionIndex, Transaction};
+use crate::engine::{Awake, Engine, Hooks, Io, RefusalReason, Router, SessionIndex, Transaction};
 use crate::rows::unreadable;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{Kind, PresenceType, Stanza, StanzaError};
@@ -74,8 +74,12 @@ impl Engine {
     /// their lists, since it may have other resources.
     pub(crate) fn forget_directed_to(&mut self, to: &Jid, departed: &Jid, io: &mut Io<'_>) {
         let indexes: Vec<SessionIndex> = match to.resource() {
-            Some(resource) => self.sessions.of_resource(to.bare_str(), resource).into_iter().collect(),
-            None => self.sessions.of_account(to.as_str()).to_vec(),
+            Some(resource) => self
+                .sessions
+                .of_resource(Awake::admitted(to.bare_str()), resource)
+                .into_iter()
+                .collect(),
+            None => self.sessions.of_account(Awake::admitted(to.as_str())).to_vec(),
         };
         if indexes.is_empty() {
             return;
@@ -100,7 +104,7 @@ impl Engine {
     ) {
         // §5: an account cannot block its own resources.
         let is_over = |shown: &Jid| shown.bare_str() != account.as_str() && blocking::covers(blocked, shown);
-        for index in self.sessions.of_account(account.as_str()).to_vec() {
+        for index in self.sessions.of_account(Awake::admitted(account.as_str())).to_vec() {
             let shown = self.remove_directed(transaction, index, is_over, io);
             self.send_unavailable_to(transaction, index, shown, io);
         }
@@ -161,7 +165,12 @@ impl<H: Hooks> Router<'_, H> {
             return;
         }
         self.show_clients(transaction, account, PresenceType::Unavailable, contact, io);
-        for index in self.engine.sessions.of_account(account.as_str()).to_vec() {
+        for index in self
+            .engine
+            .sessions
+            .of_account(Awake::admitted(account.as_str()))
+            .to_vec()
+        {
             let is_over = |shown: &Jid| blocking::covers(contact, shown);
             let shown = self.engine.remove_directed(transaction, index, is_over, io);
             let session = self.engine.sessions.get(index);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use prost::Message;
 
-use crate::engine::{Departure, Effect, Engine, Hooks, Io, PendingBroadcast, Router, SessionIndex, Transaction};
+use crate::engine::{Awake, Departure, Effect, Engine, Hooks, Io, PendingBroadcast, Router, SessionIndex, Transaction};
 use crate::link::SessionId;
 use crate::tables::{Table, account_key};
 use heronry_rows::{Key, Rows, Write};
@@ -90,7 +90,8 @@ impl Engine {
         let type_ = ended.map_or(PresenceType::Available, |_| PresenceType::Unavailable);
         let presence = Arc::new(Stanza::presence(type_, []).with_from(full));
         let mut to = self.unavailable_recipients(&account, true, Vec::new(), io);
-        if !self.wake_account(account.as_str(), io) || !self.sessions.of_account(account.as_str()).is_empty() {
+        let awake = self.woken(account.as_str(), io);
+        if awake.is_none_or(|it| !self.sessions.of_account(it).is_empty()) {
             to.push(Jid::from(&account));
         }
         let noted = ended.filter(|_| !self.alone);
@@ -168,7 +169,7 @@ impl<H: Hooks> Router<'_, H> {
         let mut is_sent = false;
         if let (Some(row), Some(full)) = (row, full)
             // A new session or client with the same resource must not appear unavailable.
-            && self.engine.sessions.of_resource(account.as_str(), full.resource()).is_none()
+            && self.engine.sessions.of_resource(Awake::admitted(account.as_str()), full.resource()).is_none()
             && self.available_clients(full.as_str(), io).is_empty()
         {
             let directed = row.directed.iter().filter_map(|jid| Jid::parse(jid).ok()).collect();
@@ -179,7 +180,7 @@ impl<H: Hooks> Router<'_, H> {
             is_sent = engine.send_presence(&mut transaction, unavailable, to, Vec::new(), Some(&pending), io);
             let is_last = self
                 .engine
-                .sessions_of_account(account.as_str())
+                .sessions_of_account(Awake::admitted(account.as_str()))
                 .all(|other| other.priority.is_none());
             transaction.departures.push(Departure {
                 session,

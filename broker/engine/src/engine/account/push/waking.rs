@@ -14,7 +14,7 @@ use super::reason::Reason;
 use super::rows::RegistrationRow;
 use crate::engine::account::stored::is_result;
 use crate::engine::session::Session;
-use crate::engine::{Config, Io, SessionIndex, Transaction};
+use crate::engine::{Awake, Config, Io, SessionIndex, Transaction};
 use crate::policy::{Label, Level};
 use heronry_rows::Timestamp;
 use heronry_xmpp::jid::BareJid;
@@ -178,7 +178,7 @@ impl Pushes<'_> {
 
     fn registered_session(&self, account: &BareJid, registration: &RegistrationRow) -> Option<&Session> {
         let sessions = &self.engine.sessions;
-        sessions.get(sessions.of_resource(account.as_str(), &registration.resource)?)
+        sessions.get(sessions.of_resource(Awake::admitted(account.as_str()), &registration.resource)?)
     }
 }
 

@@ -10,7 +10,7 @@ use crate::engine::hooks::{Cause, ClientIndex, Clients};
 use crate::engine::lifecycle::endings::{Ending, Subject};
 use crate::engine::session::Receipt;
 use crate::engine::shards::revocations::fleet_timed_out;
-use crate::engine::{Administered, Effect, Event, Hooks, Io, Output, SessionIndex, Transaction, shared::owners};
+use crate::engine::{Administered, Awake, Effect, Event, Hooks, Io, Output, SessionIndex, Transaction, shared::owners};
 use crate::link::{Conn, EdgeId, FrameId, SessionId, ToEdge};
 use crate::rows::unreadable;
 use heronry_xmpp::jid::{BareJid, FullJid};
@@ -206,7 +206,12 @@ impl<H: Hooks> Registrar<'_, H> {
         self.router()
             .clients()
             .expel(&mut transaction, account, "password-changed", io);
-        for other in self.engine.sessions.of_account(account.as_str()).to_vec() {
+        for other in self
+            .engine
+            .sessions
+            .of_account(Awake::admitted(account.as_str()))
+            .to_vec()
+        {
             if Some(other) != index {
                 self.engine
                     .expel(&mut transaction, other, StreamError::reset(), "password-changed", io);

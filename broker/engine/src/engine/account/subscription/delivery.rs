@@ -8,7 +8,7 @@ use crate::engine::account::subscription::states::Verb;
 use crate::engine::hooks::Nodes;
 use crate::engine::session::Receipt;
 use crate::engine::stanzas::frames::revocation_timed_out;
-use crate::engine::{Effect, Engine, Hooks, Io, RefusalReason, Router, SessionIndex, Transaction};
+use crate::engine::{Awake, Effect, Engine, Hooks, Io, RefusalReason, Router, SessionIndex, Transaction};
 use crate::feature::{Consequence, Context};
 use crate::rows::EvaluationRows;
 use heronry_rows::Write;
@@ -143,7 +143,7 @@ impl Engine {
         let own = origin.resource().filter(|_| origin.bare_str() == account.as_str());
         let session = own.and_then(|resource| {
             self.sessions
-                .get(self.sessions.of_resource(account.as_str(), resource)?)
+                .get(self.sessions.of_resource(Awake::admitted(account.as_str()), resource)?)
         });
         let mut context = Context {
             identity: session.map(|session| session.identity.clone()).unwrap_or_default(),
