@@ -226,6 +226,7 @@ impl World {
         for shard in 0..self.hosts.len() {
             self.hosts[shard].shard.set_feature_level(level);
             if is_lower {
+                self.renew_followers(shard);
                 self.fault(super::Fault::Leader {
                     shard,
                     keep_messages: true,

@@ -78,6 +78,15 @@ impl World {
         }
     }
 
+    /// Gives the followers of a shard the world's feature level, which is lower than theirs, and nothing in memory.
+    pub(super) fn renew_followers(&mut self, shard: usize) {
+        if self.topology.shares_machines() {
+            for (at, id) in self.followers(shard).into_iter().enumerate() {
+                self.hosts[shard].former[at].1 = self.new_shard(shard, id.node.0 as usize);
+            }
+        }
+    }
+
     /// Gives a shard the replica on that node as its next leader, and returns the one that has led.
     pub(super) fn promote(&mut self, shard: usize, node: usize) -> (EdgeId, Shard) {
         let (level, followers) = (self.shard_config.feature_level, &mut self.hosts[shard].former);
