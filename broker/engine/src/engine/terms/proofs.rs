@@ -25,16 +25,10 @@ impl<'a> Awake<'a> {
         Self(account)
     }
 
+    /// The bare JID.
     #[inline]
     pub fn as_str(self) -> &'a str {
         self.0
-    }
-}
-
-impl AllAwake {
-    #[inline]
-    pub fn account(self, account: &str) -> Awake<'_> {
-        Awake(account)
     }
 }
 
