@@ -56,6 +56,8 @@ pub struct Log {
     pub(super) received: Vec<Received>,
     /// Ids for which an answer came: a result, or an error.
     pub(super) answered: Vec<(String, bool)>,
+    /// The sockets that it lost by a fault before `<enabled/>`, each with what its edge wrote there afterwards.
+    unread: Vec<(u32, Vec<u8>)>,
     /// Sessions that were resumed.
     pub resumed: u32,
     /// Sessions that were bound anew after one was lost.
@@ -67,6 +69,16 @@ pub struct Log {
 }
 
 impl Log {
+    /// Whether a lost socket has taken this message before `<enabled/>`. Without XEP-0198 that counts as its delivery
+    /// (`docs/promises/acknowledged.md`).
+    pub(super) fn was_written_in_vain(&self, id: &str) -> bool {
+        self.unread.iter().any(|(_, bytes)| {
+            let text = String::from_utf8_lossy(bytes);
+            let uncounted = text.split("<enabled").next().unwrap_or_default();
+            uncounted.contains(&format!(" id='{id}'"))
+        })
+    }
+
     /// How many messages have come.
     pub fn messages(&self) -> usize {
         self.received.len()
@@ -363,6 +375,20 @@ impl Device {
                 .for_each(|it| it.is_orphaned = true);
         }
         self.phase = Phase::Offline;
+    }
+
+    /// Its socket is gone by a fault, and its edge may go on writing there.
+    pub(super) fn lose_socket(&mut self) {
+        let is_uncounted = self.management.is_none();
+        self.log.unread.extend(is_uncounted.then(|| (self.socket, Vec::new())));
+        self.cut();
+    }
+
+    /// Its edge has written into a socket that it no longer has.
+    pub(super) fn miss(&mut self, socket: u32, bytes: &[u8]) {
+        if let Some((_, unread)) = self.log.unread.iter_mut().find(|(lost, _)| *lost == socket) {
+            unread.extend(bytes);
+        }
     }
 
     /// Bytes come from its edge.

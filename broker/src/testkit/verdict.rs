@@ -69,7 +69,8 @@ impl World {
                     broken.push(format!("{} came before {earlier}, which was sent first", sent.id));
                 }
             }
-            if matters && sent.accepted && came == 0 && !answered.contains(sent.id.as_str()) && !leniency.two_may_die {
+            let is_missing = came == 0 && !self.recipients(to).any(|it| it.log.was_written_in_vain(&sent.id));
+            if matters && sent.accepted && is_missing && !answered.contains(sent.id.as_str()) && !leniency.two_may_die {
                 broken.push(format!("{} was accepted and never came", sent.id));
             }
             if came > 1 + excused && !leniency.sessions_die {

@@ -147,7 +147,7 @@ impl World {
             Fault::Actors { shard, panics } => self.hosts[shard].actors.panics = panics,
             Fault::Socket { device } => {
                 if !self.devices[device].is_offline() {
-                    self.devices[device].cut();
+                    self.devices[device].lose_socket();
                     self.grant(device, vec![Wish::HangUp]);
                 }
             }

@@ -507,6 +507,8 @@ impl World {
                 if self.devices[device].socket == number && !self.devices[device].is_offline() {
                     let wishes = self.devices[device].receive(&bytes, &mut self.seed);
                     self.grant(device, wishes);
+                } else {
+                    self.devices[device].miss(number, &bytes);
                 }
             }
             ((Party::Edge(edge), Party::Device(device)), Parcel::End(number)) => {
