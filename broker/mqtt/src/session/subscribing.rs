@@ -27,8 +27,8 @@ const POSTPONED_MAX: usize = 16;
 /// A session that ends with more subscriptions than these leaves the routes of its wildcards to the sweep.
 const FEW_FILTERS: usize = 8;
 
-/// Subscriptions that a session which ends leaves in one step.
-pub(super) const ENDED_MAX: u32 = 512;
+/// Subscriptions that a session which ends leaves in one step. With its index and its route, each may take ten writes.
+pub(super) const ENDED_MAX: u32 = 256;
 
 /// Writes of subscriptions in one batch, one filter more or less. With the longest filters they have about 128 KiB.
 pub(super) const BATCH_WRITES: usize = 64;
