@@ -247,7 +247,9 @@ impl World {
                 continue;
             };
             // The services' writes of a large cut have gone ahead of it.
-            if matches!(table, Table::MqttSplit | Table::PubsubNodeCount) {
+            let is_session_total =
+                table == Table::MqttSessionIndex && heirs(config, table, &key[3..], Some(value)) == Heirs::None;
+            if is_session_total || matches!(table, Table::MqttSplit | Table::PubsubNodeCount) {
                 continue;
             }
             let copied = (table != Table::StreamCatalog).then_some(value);

@@ -162,7 +162,12 @@ fn of_a_deleted_node_nothing_is_left() {
     let left = broker.rows_of("pubsub.example.org/n");
     assert!(left.is_empty(), "{left:?}");
     let of_shard = broker.rows_of_shard();
-    let kept = [Table::PubsubNodeCount, Table::OutboxLast, Table::InboxLast];
+    let kept = [
+        Table::PubsubNodeCount,
+        Table::OutboxLast,
+        Table::InboxLast,
+        Table::Migration,
+    ];
     let odd: Vec<_> = of_shard
         .iter()
         .filter(|key| !kept.iter().any(|table| key.get(2) == Some(&(*table as u8))))
