@@ -27,7 +27,7 @@ const POSTPONED_MAX: usize = 16;
 /// A session that ends with more subscriptions than these leaves the routes of its wildcards to the sweep.
 const FEW_FILTERS: usize = 8;
 
-/// Subscriptions that a session which ends leaves in one step. With its index and its route, each may take ten writes.
+/// Subscriptions that a session which ends leaves in one step. With its index and its route, each takes several writes.
 pub(super) const ENDED_MAX: u32 = 256;
 
 /// Writes of subscriptions in one batch, one filter more or less. With the longest filters they have about 128 KiB.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::super::{Effect, Io, Lane, Transaction};
+use super::super::{BatchNo, Effect, Io, Lane, Transaction};
 use super::{LastRow, last_number};
 use crate::component::relay;
 use crate::engine::hooks::Clients;
@@ -62,6 +62,8 @@ pub(in super::super) struct Outbox {
     behind: (Duration, Duration),
     /// Rows up to this number are removed.
     removed: u64,
+    /// The last batch in which a delivery has removed as many as a tick would. No further removal rides before its commit.
+    full_ride: BatchNo,
     /// All effects from this number on are deliveries of MQTT.
     deliveries_from: Option<u64>,
     /// The target's term to which effects are sent.
@@ -131,7 +133,14 @@ impl Engine {
         outbox.last = Some(number);
         outbox.deliveries_from = is_delivery.then(|| outbox.deliveries_from.unwrap_or(number));
         let has_many = outbox.done >= outbox.removed + RIDING.0;
-        if is_delivery && (has_many || io.elapsed >= self.peers.removed_at + RIDING.1) {
+        if is_delivery
+            && (has_many || io.elapsed >= self.peers.removed_at + RIDING.1)
+            && self.pipeline.is_committed(self.peers.entry(to).outbox.full_ride)
+        {
+            let outbox = &mut self.peers.entry(to).outbox;
+            if outbox.done >= outbox.removed + REMOVED {
+                outbox.full_ride = self.pipeline.upcoming();
+            }
             let own = self.own_slot();
             self.peers.remove_done(transaction, own, self.feature_level, io.elapsed);
         }
