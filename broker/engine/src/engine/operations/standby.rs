@@ -193,7 +193,11 @@ impl<H: Hooks> Router<'_, H> {
     pub fn administer_standby(&mut self, ticket: u64, request: Request, rows: &dyn Rows, io: &mut Io<'_>) {
         let engine = &*self.engine;
         let is_able = engine.is_leading() && !engine.split.is_draining() && engine.feature_level >= levels::STANDBYS;
-        let found = is_able.then(|| match request.step {
+        // The caller asks again. What is in flight to a session that sleeps would not be kept.
+        let is_early = matches!(request.step, Some(Step::Enter(next)) if next == i32::from(State::Fenced))
+            && !engine.is_dormant()
+            && !engine.are_all_awake();
+        let found = (is_able && !is_early).then(|| match request.step {
             None => self.is_empty(io).map(|is_empty| {
                 Some(Answer {
                     is_empty,
@@ -231,7 +235,6 @@ impl<H: Hooks> Router<'_, H> {
             },
             Step::Enter(next) if !is_following => {
                 if next == i32::from(State::Fenced) && !self.engine.is_dormant() {
-                    // What is in flight to a session that sleeps would not be kept.
                     let Some(all) = self.engine.all_awake() else {
                         return Ok(None);
                     };
