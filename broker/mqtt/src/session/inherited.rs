@@ -131,7 +131,7 @@ impl MqttService<'_> {
             let sessions = &mut self.mqtt.sessions;
             match sessions.wake(self.engine, &name, io).map(|it| (it.state, it.edge)) {
                 Some((State::Inherited, edge)) if !sessions.inherited.has_answered(edge) => {
-                    sessions.inherited.want(&name)
+                    sessions.inherited.want(&name);
                 }
                 Some((State::Inherited, _)) => self.inherit_connection(&name, io),
                 Some((State::Connected, _)) => sessions.offer_commands(self.engine, &name, io),

@@ -251,7 +251,7 @@ impl MqttService<'_> {
             .then(|| self.keeper_of(&scope.filter, io))
             .flatten();
         let recalls = PeerBody::AwaitRecalls(());
-        let query_for = |to| query.or((keeper == Some(to)).then_some(&recalls));
+        let query_for = |to| query.or_else(|| (keeper == Some(to)).then_some(&recalls));
         for (to, query) in scope
             .shards()
             .map(|to| (to, query_for(to)))

@@ -121,7 +121,7 @@ impl RoomService<'_> {
         let (rows, mut inherited) = (EvaluationRows::new(rows), Inherited::default());
         let table = |table| shard_key(table, self.engine.own_slot(), &[]);
         for_each(&rows, &self.unavailable_key(""), |_, client: Client| {
-            self.rooms.unread.note(&client)
+            self.rooms.unread.note(&client);
         })?;
         for_each(&rows, &table(Table::RoomIncoming), |key, dispatch: Dispatch| {
             let stamp = key.last_chunk().map_or(0, |stamp| u64::from_be_bytes(*stamp));

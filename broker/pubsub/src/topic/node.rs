@@ -164,7 +164,7 @@ impl Evaluation<'_> {
         for filter in routes.shapes.filters(topic) {
             match self.config.shard_of(&filter) {
                 keeper if keeper == self.config.shard_of(topic) => {
-                    routes.kept.add_shards(&mut shards, &filter, at, &rows)
+                    routes.kept.add_shards(&mut shards, &filter, at, &rows);
                 }
                 keeper => shards.extend_from_slice(topics.borrowing.last_routes(keeper, &filter)),
             }

@@ -104,7 +104,7 @@ impl World {
         for (conn, socket) in &mut edge.connections {
             match socket.connection.slot().filter(|slot| slots.contains(slot)) {
                 Some(slot) if socket.connection.activity().is_silent(lazy) => {
-                    _ = edge.attaching.silent.insert(*conn, slot)
+                    _ = edge.attaching.silent.insert(*conn, slot);
                 }
                 _ => attached.push(socket.connection.attach(&slots)),
             }

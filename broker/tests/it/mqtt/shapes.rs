@@ -309,7 +309,7 @@ fn the_routes_of_an_older_store_move_while_leaders_fail_and_messages_keep_their_
                 reader,
                 &format!("cmd/{}/#", number + 1000 * (number / SIZE)),
                 options(1),
-            )
+            );
         });
         assert!(world.rows_in(Table::MqttRoute) > 3 * 600 && world.rows_in(Table::MqttCopiedRoute) == 0);
         world.raise_level(levels::MIGRATIONS);

@@ -205,13 +205,13 @@ fn the_identifiers_of_records_end_with_their_session_or_account() {
                     clean_start: true,
                     ..lasting(1000)
                 },
-            )
+            );
         },
         |world| {
             world.administer(
                 world.shard_of(&desk("bob").bare()),
                 Administer::Delete(desk("bob").bare()),
-            )
+            );
         },
     ];
     for end in ends {

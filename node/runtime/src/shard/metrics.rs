@@ -351,7 +351,7 @@ pub(super) fn event(event: Event) {
             counter!("heronry_fanout_slow_subscribers_total", "policy" => policy).increment(1);
         }
         Event::Sleep(event, sessions) => {
-            counter!("heronry_mqtt_session_cache_total", "event" => event).increment(sessions)
+            counter!("heronry_mqtt_session_cache_total", "event" => event).increment(sessions);
         }
         Event::Deferred => counter!("heronry_shard_entities_deferred_total").increment(1),
         Event::Passivated(reason) => {

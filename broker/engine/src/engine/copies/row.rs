@@ -34,7 +34,7 @@ pub(in crate::engine) struct HolderRow {
     #[prost(uint32, tag = "7")]
     former_round: u32,
     #[prost(message, optional, boxed, tag = "8")]
-    earlier: Option<Box<HolderRow>>,
+    earlier: Option<Box<Self>>,
     /// The edges for which `earlier` is void.
     #[prost(message, repeated, tag = "9")]
     claimed: Vec<ClaimedEdge>,

@@ -102,7 +102,7 @@ impl MqttService<'_> {
                 || frames.is_some_and(Frames::has_waiting_repeat)
         };
         let flushes = all.get_mut(name);
-        let Some(flushes) = flushes.filter(|_| !client.is_some_and(|client| may_repeat(client))) else {
+        let Some(flushes) = flushes.filter(|_| !client.is_some_and(may_repeat)) else {
             return;
         };
         let first = frames.and_then(|frames| frames.turns.first_call());
