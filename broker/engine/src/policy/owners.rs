@@ -167,6 +167,13 @@ pub(crate) struct CopyRow {
     pub(crate) pin: u32,
 }
 
+impl CopyRow {
+    /// Whether the thing has had a former owner, so that [`Self::since`] is a time that only this shard knows.
+    pub(crate) const fn is_resold(&self) -> bool {
+        self.since != self.access.since
+    }
+}
+
 /// Has a shard keep its copy of a thing, if it has one, for as long as the thing has an owner.
 ///
 /// # Errors
@@ -329,7 +336,9 @@ impl ThingAccess {
         pin: Option<u32>,
     ) -> Result<(), StanzaError> {
         let key = Kept::Copy.key(slot, &self.thing);
-        let mut since = if is_taken_over { now } else { self.since };
+        // No value has the stamp `now`, so the next one does as well, and tells that the thing is resold.
+        let own = now + u64::from(now == self.since);
+        let mut since = if is_taken_over { own } else { self.since };
         if let Some(former) = rows.read::<CopyRow>(&key)? {
             for key in former.access.named(slot) {
                 match rows.read::<NamedRow>(&key)?.filter(|row| row.since <= former.arrived) {

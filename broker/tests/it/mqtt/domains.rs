@@ -488,3 +488,40 @@ fn gateways_wait_for_an_account_whose_domain_is_being_restored() {
         );
     }
 }
+
+#[test]
+fn a_removed_domain_leaves_no_row_about_the_owners_of_its_things() {
+    let mut world = tenants();
+    let mut row = super::rules::policy("allow subscribe who=thing:owner topics=d/${thing}/#");
+    for shard in 0..world.disks().count() {
+        let request = heronry_broker::policy::PolicyRequest {
+            domain: ACME.to_owned(),
+            policy: Some(row.clone()),
+            ..Default::default()
+        };
+        match world.carried_out(shard, Administer::Policy(request)) {
+            Administered::Policy { version, .. } => row.version = version,
+            other => panic!("{other:?}"),
+        }
+    }
+    for (account, name) in [(YVE, "register"), (ZED, "mine")] {
+        let payload = format!("<{name} xmlns='urn:xmpp:iot:discovery'><str name='KEY' value='1'/></{name}>");
+        let iq = format!("<iq type='set' id='1' to='things.{ACME}'>{payload}</iq>");
+        assert_in(&world.sent_by(account, &iq), "type='result'");
+    }
+    // A list makes the owner wide: each shard has the domain, the copy, and two rows of the owner.
+    let list = "<query xmlns='http://jabber.org/protocol/disco#items'/>";
+    world.sent_by(ZED, &format!("<iq type='get' id='1' to='pubsub.{ACME}'>{list}</iq>"));
+    assert_eq!(world.rows_in(Table::ThingAccessCopy), 4 * world.disks().count());
+
+    world.change_domain(DomainChange::to(ACME, DomainState::Removing));
+    [ROOT, YVE, ZED]
+        .into_iter()
+        .for_each(|account| world.delete_account(account));
+    world.change_domain(DomainChange::to(ACME, DomainState::NotAdded));
+    world.calm();
+    assert_eq!(
+        [Table::ThingAccess, Table::ThingAccessCopy].map(|table| world.rows_in(table)),
+        [0; 2]
+    );
+}

@@ -7,8 +7,10 @@ use super::rules_in_xmpp::{creation, iq};
 use super::xmpp::assert_has;
 use super::*;
 use crate::operations::restored;
+use crate::streams::erasing::erase;
 use heronry_broker::levels;
 use heronry_broker::policy::{RulesQuery, Trial};
+use heronry_broker::shard::Migration;
 use heronry_broker::testkit::{Device, Fault};
 
 const SHARDS: u16 = 16;
@@ -116,9 +118,8 @@ fn one_more_claimed_device_has_as_many_rows_at_64_shards_as_at_4() {
 }
 
 #[test]
-fn a_shard_without_a_copy_gives_the_owner_its_retained_values_and_the_buyer_only_later_ones() {
+fn the_owner_gets_retained_values_from_shards_without_a_copy_and_the_buyer_only_later_ones() {
     let mut world = household(levels::HIGHEST);
-    // The shard of the second cannot find it by the name of the thing.
     let ([plain, later], [capital]) = (far_topics(&world, "d/bob/*"), far_topics(&world, "d/BOB/*"));
     apply(&mut world, &format!("{POLICY}\nallow publish who=bob topics=d/BOB/#"));
     let lamp = world.client("bob/c");
@@ -229,7 +230,7 @@ fn a_list_has_the_nodes_of_the_owner_and_that_of_a_stranger_leaves_no_row() {
     let list = world.stanza("ann", &iq("get", LIST));
     topics.iter().for_each(|topic| assert_has(&list, topic));
 
-    remove_account(&mut world, "ann");
+    erase(&mut world, &[], |_| {});
     world.sleep(2);
     assert_eq!(world.rows_in(Table::ThingAccessCopy), usize::from(SHARDS));
 }
@@ -397,4 +398,60 @@ fn a_dry_run_counts_no_refusal_of_the_owner_at_a_shard_without_a_copy() {
         matches!(&refused[..], [client] if client.starts_with("cy@")),
         "{refused:?}"
     );
+}
+
+#[test]
+fn marking_goes_on_behind_its_cursor_after_a_failover() {
+    let (mut world, _) = before_the_upgrade();
+    let at = |world: &World, topic: &str| world.shard_config().shard_of(&format!("pubsub.example.org/{topic}"));
+    let (shard, backend) = (at(&world, "d/bob/set"), world.client("fay/c"));
+    // More nodes than a slice has are listed before Ann's.
+    let topics = (0..).map(|number| format!("a/{number}"));
+    for topic in Vec::from_iter(topics.filter(|topic| at(&world, topic) == shard).take(520)) {
+        world.publish(backend, retained(&topic, "on"));
+    }
+    world.raise_level(levels::HIGHEST);
+    // The first tick may only begin the migrations.
+    for _ in 0..2 {
+        if world.unmigrated(Migration::NeededOwners) > 1 {
+            world.pass(Duration::from_millis(250));
+            world.drain();
+        }
+    }
+    assert_eq!(world.unmigrated(Migration::NeededOwners), 1);
+    kill(&mut world, shard.0.into(), true);
+    assert_narrow(&mut world);
+}
+
+#[test]
+fn an_account_with_more_things_than_a_slice_has_becomes_wide() {
+    let mut world = household(levels::HIGHEST);
+    for node in 0..520 {
+        let key = format!("<str name='KEY' value='{node}'/>");
+        let register =
+            format!("<register xmlns='urn:xmpp:iot:discovery' nodeId='{node}' selfOwned='true'>{key}</register>");
+        request(&mut world, "ann", &register);
+    }
+    let at_once = world.stanza("ann", &iq("get", LIST));
+    (0..2).for_each(|_| world.sleep(1));
+    assert_has(&(at_once + &world.stanzas_of("ann")), DONE);
+    assert_eq!(keepers(&world, "bob").len(), usize::from(SHARDS));
+}
+
+#[test]
+fn every_shard_keeps_its_own_time_of_a_sale_through_an_upgrade_a_change_and_a_split() {
+    for level in [levels::MIGRATIONS - 1, levels::HIGHEST] {
+        let mut world = household(level);
+        claim(&mut world, "ann", "eve");
+        sell(&mut world);
+        world.set_level(levels::HIGHEST);
+        request(&mut world, "dan", &rule("Read", true, ""));
+        world.split(2 * SHARDS);
+        world.get_over_split();
+        (0..4).for_each(|_| world.sleep(1));
+        assert_eq!(
+            ["bob", "eve"].map(|thing| keepers(&world, thing).len()),
+            [world.disks().count(), 2]
+        );
+    }
 }

@@ -26,7 +26,7 @@ fn of_ann(step: Step, topics: &[&str]) -> Erasing {
 }
 
 /// As the admin port does it. `before` precedes each request that erases rows.
-fn erase(world: &mut World, topics: &[&str], before: impl FnMut(&mut World)) {
+pub(crate) fn erase(world: &mut World, topics: &[&str], before: impl FnMut(&mut World)) {
     browse(world, 0, Browse::Erase(of_ann(Step::Note, topics)));
     let home = world.shard_of(&desk("ann").bare());
     insist(world, home, &Administer::Delete(desk("ann").bare()));

@@ -7,7 +7,7 @@ mod bridging;
 mod catalog;
 mod consuming;
 mod consuming_faults;
-mod erasing;
+pub(crate) mod erasing;
 mod events;
 mod index;
 mod leases;

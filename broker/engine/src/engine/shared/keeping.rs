@@ -1,7 +1,8 @@
 //! Keeping: which copies of owners a shard keeps, and the background pass that deletes the others.
 //!
 //! A shard keeps a copy that is *needed* or *pinned*. It is needed if the thing, its owner or an account in its rules can
-//! have a session in the shard. It is pinned if a request has asked for it, or if a node of the shard relies on it.
+//! have a session in the shard, or if the thing has changed hands: each shard has the moment of that by its own clock.
+//! It is pinned if a request has asked for it, or if a node of the shard relies on it.
 //!
 //! The pass is two migrations. The first *marks*: it pins copies and notes wide accounts, by the shard's fleets, grants and
 //! nodes. Until it ends, the shard keeps every copy. The second deletes. Both begin again when a domain becomes shared, and after
@@ -60,13 +61,14 @@ impl Engine {
         }
         let former: Option<CopyRow> = rows.read(&Kept::Copy.key(self.own_slot(), &access.thing))?;
         let is_new_owner = former.as_ref().is_none_or(|former| former.access.since != access.since);
+        let is_resold = effect.are_taken_over || (!is_new_owner && former.as_ref().is_some_and(CopyRow::is_resold));
         let is_pinned = effect.is_answer
             || former.is_some_and(|former| former.pin == self.pin())
-            || (is_new_owner && self.has_older_nodes(rows, access, effect.are_taken_over)?);
+            || (is_new_owner && !is_resold && self.has_older_nodes(rows, access)?);
         if is_pinned {
             return Ok(Some(self.pin()));
         }
-        Ok((!self.is_marked() || self.is_needed(rows, access)?).then_some(0))
+        Ok((is_resold || !self.is_marked() || self.is_needed(rows, access)?).then_some(0))
     }
 
     /// Does the next slice of the pass, if one is due.
@@ -132,21 +134,14 @@ impl Engine {
     }
 
     /// Whether a node of this shard names a thing, and may have values that its new owner must not get.
-    fn has_older_nodes(&self, rows: &EvaluationRows<'_>, access: &ThingAccess, is_taken_over: bool) -> Result<bool> {
+    fn has_older_nodes(&self, rows: &EvaluationRows<'_>, access: &ThingAccess) -> Result<bool> {
         let (name, domain) = access.thing.split_once('@').unwrap_or_default();
         let service = self.config.pubsub_service_of(domain);
         let service = service.and_then(|service| BareJid::parse(&service).ok());
         let Some((service, rules)) = service.zip(self.config.policies.rules_of(domain)) else {
             return Ok(false);
         };
-        for stem in rules.stems_of_thing(name) {
-            let Some(stem) = stem else {
-                // The shard cannot look such topics up.
-                if is_taken_over {
-                    return Ok(true);
-                }
-                continue;
-            };
+        for stem in rules.stems_of_thing(name).flatten() {
             let key = of_service(Table::PubsubNodeOfShard, self.own_slot(), &service, &[stem.as_bytes()]);
             let below = [&key[..], b"/"].concat();
             let mut nodes = Vec::from_iter(rows.scan(&below, &below, NODES_MAX)?.into_iter().map(|(key, _)| key));
@@ -156,7 +151,7 @@ impl Engine {
                     let node = (self.services.node_reliance)(rows.before, &node[3..])?;
                     Ok(node.is_some_and(|node| node.created < access.since))
                 };
-                if is_taken_over || nodes.len() >= NODES_MAX || is_older()? {
+                if nodes.len() >= NODES_MAX || is_older()? {
                     return Ok(true);
                 }
             }
@@ -223,8 +218,9 @@ impl Engine {
             if number == SLICE || written >= 2 * SLICE {
                 return Ok(Some(key.slice(prefix.len()..)));
             }
-            let CopyRow { access, pin, .. } = decode(value)?;
-            if pin != self.pin() && !self.is_needed(rows, &access)? {
+            let copy: CopyRow = decode(value)?;
+            let access = &copy.access;
+            if copy.pin != self.pin() && !copy.is_resold() && !self.is_needed(rows, access)? {
                 written += 2 + access.rules.len();
                 ThingAccess::without_owner(&access.thing).copy_into(rows, self.own_slot(), (0, false), None)?;
             }
