@@ -140,6 +140,10 @@ impl AdminService {
             let cursor = from.map(|(shard, from)| SessionCursor { shard, from });
             let (sessions, next) = self.session_page(at, cursor).await?;
             let next = next.map(|next| Some((next.shard, next.from)));
+            if sessions.is_empty() && next == Some(from) {
+                // A new leader is on its way to this page.
+                return Ok((Vec::new(), Some((from, after))));
+            }
             Ok(page_of(
                 sessions,
                 |session| session.full.to_string(),

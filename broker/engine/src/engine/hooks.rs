@@ -363,7 +363,14 @@ pub trait ClientIndex {
     fn identity_of(&self, engine: &Engine, client: &str, io: &Io<'_>) -> Option<SessionIdentity>;
 
     /// Up to `max` clients at a bare or full address, without the first `skipped`. The empty address stands for all.
-    fn listed(&self, engine: &Engine, address: &str, skipped_and_max: (usize, usize), io: &Io<'_>) -> Vec<SessionInfo>;
+    /// `None`: these are too many for one step; the same question gets further.
+    fn listed(
+        &self,
+        engine: &Engine,
+        address: &str,
+        skipped_and_max: (usize, usize),
+        io: &Io<'_>,
+    ) -> Option<Vec<SessionInfo>>;
 }
 
 /// Why a client is ended.

@@ -1,5 +1,6 @@
 //! Clients as resources of their accounts: a connected one is available, and operators see its session.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::{Client, Sessions};
@@ -18,10 +19,34 @@ use heronry_xmpp::stanza::{PresenceType, Stanza};
 /// connect.
 const SHOWN_MAX: usize = 256;
 
-/// An address, how many of its clients the last page of a list has passed, and the name of the last one. The next page then need not
-/// count them again.
+/// Clients that one request passes on its way to the page of a list.
+const PASSED_MAX: usize = 2048;
+
+/// Places in lists that a leader remembers.
+const PLACES_MAX: usize = 64;
+
+/// The places that lists have reached lately, so that a page need not count the clients before it: an address, a number of its
+/// clients, and the name of the last of these.
 #[derive(Debug, Default)]
-pub(super) struct ListedUntil(String, usize, String);
+pub(super) struct ListedUntil(VecDeque<(String, usize, String)>);
+
+impl ListedUntil {
+    /// The nearest place before a page: the number of clients passed, and the name from which on the others follow.
+    fn before(&self, address: &str, skipped: usize) -> (usize, String) {
+        let places = self
+            .0
+            .iter()
+            .filter(|(of, passed, _)| of == address && *passed <= skipped);
+        let nearest = places.max_by_key(|(_, passed, _)| *passed);
+        nearest.map_or_else(Default::default, |(_, passed, last)| (*passed, format!("{last}\u{1}")))
+    }
+
+    fn note(&mut self, address: &str, passed: usize, last: &str) {
+        self.0.retain(|place| (&*place.0, place.1) != (address, passed));
+        self.0.truncate(PLACES_MAX - 1);
+        self.0.push_front((address.to_owned(), passed, last.to_owned()));
+    }
+}
 
 impl ClientIndex for Sessions {
     fn edges(&self) -> impl Iterator<Item = EdgeId> {
@@ -49,28 +74,36 @@ impl ClientIndex for Sessions {
         Some(self.identity_in(engine, index.stored(), client, &index.session(client)?))
     }
 
-    fn listed(&self, engine: &Engine, address: &str, (skipped, max): (usize, usize), io: &Io<'_>) -> Vec<SessionInfo> {
-        let (from, to_skip) = match &*self.listed_until.borrow() {
-            ListedUntil(of, passed @ 1.., last) if of == address && *passed == skipped => (format!("{last}\u{1}"), 0),
-            _ => (String::new(), skipped),
-        };
-        let names = Vec::from_iter(
-            engine
-                .mqtt_index(io.rows)
-                .names(Kind::Session, address, &from)
-                .skip(to_skip)
-                .take(max),
-        );
+    fn listed(
+        &self,
+        engine: &Engine,
+        address: &str,
+        (skipped, max): (usize, usize),
+        io: &Io<'_>,
+    ) -> Option<Vec<SessionInfo>> {
+        let mut places = self.listed_until.borrow_mut();
+        let (passed, from) = places.before(address, skipped);
+        let mut names = engine.mqtt_index(io.rows).names(Kind::Session, address, &from);
+        if passed < skipped {
+            let passed_now = PASSED_MAX.min(skipped - passed);
+            let Some(last) = names.nth(passed_now - 1) else {
+                return Some(Vec::new());
+            };
+            places.note(address, passed + passed_now, &last);
+            if passed + passed_now < skipped {
+                return None;
+            }
+        }
+        let names = Vec::from_iter(names.take(max));
         if let Some(last) = names.last().filter(|_| names.len() == max && max > 1) {
-            self.listed_until
-                .replace(ListedUntil(address.to_owned(), skipped + max, last.clone()));
+            places.note(address, skipped + max, last);
         }
         let listed = |name: &String| match self.clients.if_awake(name) {
             Some(client) => info(name, client),
             // A list wakes nobody.
             None => info(name, &self.read_rows(engine, io.rows, name)?.client),
         };
-        names.iter().filter_map(listed).collect()
+        Some(names.iter().filter_map(listed).collect())
     }
 
     fn may_take_messages(&self, engine: &Engine, account: &str) -> bool {

@@ -3,9 +3,12 @@
 use std::collections::BTreeSet;
 
 use super::*;
+use crate::sessions::repeats::command;
 use heronry_broker::levels;
-use heronry_broker::shard::{Administer, Administered, Migration};
+use heronry_broker::shard::{Administer, Administered, Migration, Restore};
+use heronry_broker::standby::{Promotion, Request, State, Step, Writes};
 use heronry_broker::testkit::{Device, Fault};
+use heronry_rows::Write;
 
 const TICK: Duration = Duration::from_millis(250);
 
@@ -121,7 +124,7 @@ fn a_migration_survives_changes_and_kills() {
         if ticks == 2 {
             assert!(world.unmigrated(Migration::Sessions) > 0 && !world.session_index().is_empty());
             world.kill_all_leaders();
-            // The next leader has not begun to copy, so only its memory has the end of this session.
+            // A session ends before the next leader's first slice.
             world.clients[clients[100]].connect = Connect {
                 client_id: "100".into(),
                 clean_start: true,
@@ -247,4 +250,146 @@ fn a_message_with_qos_0_wakes_its_subscribers_outside_of_routine_steps() {
             );
         }
     }
+}
+
+#[test]
+fn a_migration_ends_although_each_leader_copies_only_two_slices() {
+    let mut world = of_one_shard();
+    world.set_level(levels::MIGRATIONS - 1);
+    let clients = Vec::from_iter((0..2500).map(|id| world.client_with(&format!("bob/{id}"), lasting(1000))));
+    world.configure(|config| config.feature_level = levels::MIGRATIONS);
+    for client in &clients[..4] {
+        world.kill_all_leaders();
+        for _ in 0..2 {
+            world.leave_silently(*client);
+            world.pass(TICK);
+            world.drain();
+        }
+    }
+    assert_eq!(world.unmigrated(Migration::Sessions), 0);
+    world.assert_index_is_true();
+}
+
+#[test]
+fn a_standby_takes_the_index_or_migrates_the_sessions_of_an_older_original() {
+    for level in [levels::HIGHEST, levels::MIGRATIONS - 1] {
+        let mut original = world();
+        original.set_level(level);
+        let (mut original, fleet) = with_fleet(original);
+        original.calm();
+        let mut world = World::of(Topology::Apart, 1, Vec::new());
+        // Its edges are other processes than those of the original.
+        for node in 0..3 {
+            world.fault(Fault::Node {
+                node,
+                keep_messages: false,
+                keep_batches: true,
+            });
+        }
+        world.restart_edges();
+        world.calm();
+        let own = Vec::from_iter(world.disks().map(|disk| Vec::from_iter(disk.keys().cloned())));
+        let mut take = |shard, step| {
+            let (turn, step) = (1, Some(step));
+            let request = Box::new(Request { turn, step });
+            world.administer(shard, Administer::Restore(Restore::Standby(request)));
+            world.calm();
+            assert!(matches!(world.administered.pop(), Some(Administered::Standby(it)) if !it.is_refused));
+        };
+        (0..3).for_each(|shard| take(shard, Step::Enter(State::Following.into())));
+        for (shard, (disk, own)) in original.disks().zip(own).enumerate() {
+            let rows = disk.rows().map(|(key, value)| Write::Put(key.clone(), value.clone()));
+            let all = own.into_iter().map(Write::Delete).chain(rows).map(Into::into).collect();
+            take(shard, Step::Write(Writes { all }));
+        }
+        (0..3).for_each(|shard| take(shard, Step::Promote(Promotion { term: 9, at: 0 })));
+        // The edges of the original never answer, so its connections end.
+        assert!(world.until(400, |world| world.gauges().0 == 0
+            && world.unmigrated(Migration::Sessions) == 0));
+        assert!(world.gauges().1 >= fleet.len(), "{:?}", world.gauges());
+        world.assert_index_is_true();
+        let client = world.client_with("bob/18", lasting(1000));
+        assert_eq!(world.got(client), ["t x"]);
+        world.leave_silently(client);
+        world.sleep(1001);
+        assert!(world.until(40, |world| world.gauges().1 <= 1));
+    }
+}
+
+#[test]
+fn a_new_leader_goes_to_a_late_page_of_a_list_in_slices() {
+    let mut world = of_one_shard();
+    for id in 0..2600 {
+        world.client(&format!("bob/{id:04}"));
+    }
+    world.kill_all_leaders();
+    let pages = [(); 3].map(|()| {
+        let (account, from) = (Some(desk("bob").bare()), 2560);
+        match world.answer_to(0, Administer::Sessions { account, from }) {
+            Administered::Sessions { sessions, next } => (sessions.len(), next),
+            other => panic!("{other:?}"),
+        }
+    });
+    assert_eq!(pages, [(0, Some(2560)), (40, None), (40, None)]);
+}
+
+#[test]
+fn online_users_are_counted_in_slices_and_a_fleet_by_its_first() {
+    let mut world = of_one_shard();
+    world.configure(|config| config.admins = vec!["bob@example.org".into()]);
+    conversation::play(&Conversation::read("bob/desk connects\n").unwrap(), &mut world).unwrap();
+    (0..600).for_each(|id| world.add_idle_client(&format!("user{id}"), "t"));
+    let [few, many] = [0..300, 300..1300].map(|ids| {
+        for id in ids {
+            world.client(&format!("bob/{id}"));
+        }
+        world.calm();
+        let before = world.work();
+        let answer = world.stanza("bob", &command("get-online-users-num", &[]));
+        assert!(answer.contains(">601<"), "{answer}");
+        (world.work() - before).rows_read
+    });
+    assert!(10 * many <= 11 * few, "{many} rows against {few}");
+    assert!(world.stanza("bob", &command("get-idle-users-num", &[])).contains(">0<"));
+}
+
+#[test]
+fn a_message_to_a_fleet_reads_no_other_filters_of_its_members() {
+    let [few, many] = [100, 600].map(|size| {
+        let mut world = world();
+        for id in 0..size {
+            let client = world.subscriber(&format!("bob/{id}"), &format!("$xmpp/from/user{id}@example.org/+"), 1);
+            world.leave_silently(client);
+        }
+        let filters = [
+            "$xmpp/#",
+            "$xmpp/+/+/desk",
+            "$xmpp/from/ann@example.org/desk",
+            "$xmpp/from/+/desk/#",
+        ];
+        let readers = Vec::from_iter((0..12).map(|id| world.subscriber(&format!("bob/r{id}"), filters[id % 4], 1)));
+        let before = world.work();
+        world.stanza(
+            "ann",
+            "<message type='chat' to='bob@example.org'><body>x</body></message>",
+        );
+        let rows = (world.work() - before).rows_read;
+        assert!(readers.iter().all(|reader| world.got(*reader).len() == 1));
+        rows
+    });
+    assert!(many <= few + 50, "{many} rows against {few}");
+}
+
+#[test]
+fn a_message_with_qos_0_finds_a_member_behind_many_offline_ones() {
+    let mut world = world();
+    let publisher = world.client("ann/c");
+    for id in 0..900 {
+        let client = world.subscriber(&format!("bob/{id}"), "$xmpp/#", 1);
+        world.leave_silently(client);
+    }
+    world.publish(publisher, message("$xmpp/to/bob@example.org", "x", 0));
+    let readers = Vec::from_iter((0..9).map(|id| world.subscriber(&format!("bob/r{id}"), "$xmpp/#", 1)));
+    world.publish(publisher, message("$xmpp/to/bob@example.org", "y", 0));
+    assert!(readers.iter().all(|reader| world.got(*reader).len() == 1));
 }

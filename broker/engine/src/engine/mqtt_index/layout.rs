@@ -22,9 +22,8 @@ pub enum Kind {
     Connected = 2,
     /// Those of them that await retained values, or are members of a shared subscription or a consumer.
     Busy = 3,
-    /// A session whose queue may have rows that a next leader has to send or to hand on. This kind is not derived: the service
-    /// writes it with the first such row, and deletes it a while after the last.
-    Queued = 4,
+    /// A subscription that awaits retained values. The name is the client, a zero byte and the filter.
+    Awaiting = 4,
     /// Each session without a connection; the head is its deadline.
     Deadline = 5,
     /// The will of a connection or a member; the head is its digest, and when the connection began.
@@ -43,10 +42,11 @@ pub enum Kind {
     OfEdge = 12,
     /// The sessions and subscriptions that a domain has in a slot.
     OfSlot = 13,
-    /// The same in the whole shard.
+    /// The same in the whole shard. From this kind on, a next leader of an unfinished migration may have other entries than the store.
     Total = 14,
-    /// A subscription that awaits retained values. The name is the client, a zero byte and the filter.
-    Awaiting = 15,
+    /// A session whose queue may have rows that a next leader has to send or to hand on. This kind is not derived: the service
+    /// writes it with the first such row, and deletes it a while after the last.
+    Queued = 15,
 }
 
 impl Kind {

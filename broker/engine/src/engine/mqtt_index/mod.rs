@@ -10,6 +10,7 @@
 
 mod deriving;
 mod layout;
+mod online;
 mod reading;
 
 use std::collections::BTreeMap;
@@ -19,11 +20,12 @@ use prost::Message as _;
 use super::{Engine, Io, Migration, ShardMap, Transaction};
 use crate::quotas::{Figure, Tally};
 use crate::rows::{Deadlines, Due, EvaluationRows, for_each_row};
-use crate::tables::Table;
+use crate::tables::{Table, key};
 use deriving::Deriving;
 use heronry_rows::{Key, Rows, RowsError, Value, Write};
 pub use layout::{ConnectedRow, Kind, Summary, heirs};
 use layout::{Counts, WHOLE_SHARD};
+pub(crate) use online::OnlineAccounts;
 pub use reading::MqttIndex;
 
 /// Rows that the migration copies in one tick.
@@ -34,7 +36,7 @@ const COPIED: usize = 1024;
 pub(crate) struct State {
     /// The index, until the migration has its mark.
     unmigrated: InMemory,
-    /// Where this leader goes on copying that, once it has begun. From then on changes go to the store too.
+    /// Where this leader goes on copying that, after its first slice.
     copied_until: Option<Key>,
     /// Of the whole shard.
     counts: Counts,
@@ -145,11 +147,11 @@ impl Engine {
         }));
         writes.extend(self.derive(changes, io));
         if !self.is_migrated(Migration::Sessions) {
-            let state = &mut self.mqtt_index;
+            let (has_begun, state) = (self.has_begun(Migration::Sessions), &mut self.mqtt_index);
             for write in writes.iter().filter(|write| is_entry(write.key())) {
                 state.keep_in_memory(write);
             }
-            writes.retain(|write| state.copied_until.is_some() || !is_entry(write.key()));
+            writes.retain(|write| has_begun || !is_entry(write.key()));
         }
     }
 
@@ -196,26 +198,29 @@ impl Engine {
         }
     }
 
-    /// Copies the next slice of the index to the store, if that is due. Each leader begins anew.
+    /// Copies the next slice of the index to the store, if that is due.
     pub fn migrate_mqtt_index(&mut self, io: &mut Io<'_>) {
-        if self.next_to_migrate(Migration::Sessions).is_none() {
+        let Some(cursor) = self.next_to_migrate(Migration::Sessions) else {
             return;
-        }
-        let (mut transaction, table) = (Transaction::of_shard(), Table::MqttSessionIndex as u8);
-        if self.mqtt_index.copied_until.is_none() {
-            // What a former leader has copied was not kept up to date.
-            transaction.writes.push(self.own_slot().deletion(table..table + 1));
-        }
-        let state = &mut self.mqtt_index;
-        let mut rows = state
-            .unmigrated
-            .0
-            .range(state.copied_until.take().unwrap_or_default()..);
+        };
+        let (mut transaction, table) = (Transaction::of_shard(), Table::MqttSessionIndex);
+        let (own, state) = (self.own_slot(), &mut self.mqtt_index);
+        let start = key(own.number(), table, &[]);
+        let from = state.copied_until.take().unwrap_or_else(|| {
+            // The store may have entries of queues that are empty by now.
+            let from = key(own.number(), table, &[&cursor]);
+            let end = key(own.number(), table, &[&[u8::MAX]]);
+            transaction.writes.push(Write::DeleteRange(from.clone(), end));
+            from
+        });
+        let mut rows = state.unmigrated.0.range(from..);
         for (key, value) in rows.by_ref().take(COPIED) {
             transaction.put_bytes(key.clone(), value.clone());
         }
         state.copied_until = rows.next().map(|(key, _)| key.clone());
-        let cursor = state.copied_until.as_ref().map(|_| Key::new());
+        // A next leader copies the last kinds anew: a split drops the totals, and the entries of queues are not derived.
+        let cursor =
+            (state.copied_until.clone()).map(|next| next.min(Kind::Total.prefix(own, &[])).slice(start.len()..));
         if cursor.is_none() {
             state.unmigrated = InMemory::default();
         }

@@ -1,5 +1,7 @@
 //! Reading: the questions that the index answers. A failed read finds nothing, and voids the round.
 
+use std::collections::BTreeSet;
+
 use prost::Message;
 
 use super::InMemory;
@@ -199,18 +201,28 @@ impl<'a> MqttIndex<'a> {
 
     /// The members of a fleet that have subscribed to a topic, as clients write it.
     pub fn listeners<'t>(self, account: &str, name: &'t str) -> impl Iterator<Item = (String, Options)> + use<'a, 't> {
-        let (prefix, scope) = (
-            self.prefix(Kind::Listener, &[account.as_bytes(), b"/"]),
-            account.len() + 1,
-        );
-        let mut from = prefix.clone();
-        let filters = std::iter::from_fn(move || {
-            let key = self.first(&prefix, &from)?;
-            let filter = name_in(&key, 0)?.split_once('\0')?.0.to_owned();
-            from = self.prefix(Kind::Listener, &[filter.as_bytes(), &[1]]);
-            Some(filter)
-        });
-        let matching = filters.filter(move |filter| topic::matches(&filter[scope..], name));
+        let (levels, mut filters) = (Vec::from_iter(name.split('/')), BTreeSet::new());
+        // Goes down the levels of the topic, wherever a filter begins with those so far.
+        let mut starts = vec![(account.to_owned(), 0)];
+        while let Some((start, depth)) = starts.pop() {
+            let prefix = self.prefix(Kind::Listener, &[start.as_bytes()]);
+            if self.first(&prefix, &prefix).is_none() {
+                continue;
+            }
+            filters.insert(format!("{start}/#"));
+            match levels.get(depth) {
+                Some(level) => starts.extend(
+                    BTreeSet::from([*level, "+"])
+                        .iter()
+                        .map(|it| (format!("{start}/{it}"), depth + 1)),
+                ),
+                None => drop(filters.insert(start)),
+            }
+        }
+        let scope = account.len() + 1;
+        let matching = filters
+            .into_iter()
+            .filter(move |filter| topic::matches(&filter[scope..], name));
         let entries = matching.flat_map(move |filter| {
             let prefix = self.prefix(Kind::Listener, &[filter.as_bytes(), &[0]]);
             self.scan(prefix.clone(), prefix)

@@ -302,6 +302,10 @@ impl<H: Hooks> Router<'_, H> {
             .hooks
             .client_index()
             .listed(self.engine, full, (0, usize::from(!resource.is_empty())), io);
-        of_xmpp.map(SessionInfo::from).into_iter().chain(of_mqtt).collect()
+        of_xmpp
+            .map(SessionInfo::from)
+            .into_iter()
+            .chain(of_mqtt.unwrap_or_default())
+            .collect()
     }
 }

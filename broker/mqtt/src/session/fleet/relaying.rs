@@ -11,6 +11,7 @@ use super::super::payloads::BATCH_BYTES;
 use super::super::things;
 use crate::MqttService;
 use crate::rows::{client_key, split_key};
+use heronry_broker_engine::engine::mqtt_index::Kind;
 use heronry_broker_engine::engine::session::Receipt;
 use heronry_broker_engine::engine::{Effect, Gathering, Io, Loss, RefusalReason, Transaction};
 use heronry_broker_engine::link::mqtt::fleet::{Listens, News, Report};
@@ -20,6 +21,9 @@ use heronry_broker_engine::tables::Table;
 use heronry_mqtt::topic;
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::StanzaError;
+
+/// Subscriptions of members that are looked at for a message with QoS 0. If there are more, all hosts get it.
+const LISTENERS_MAX: usize = 512;
 
 impl MqttService<'_> {
     /// The other shard that has to know of a client's subscription to this filter, if any.
@@ -54,7 +58,14 @@ impl MqttService<'_> {
             hosts.len() == all
         };
         if to.is_bare() {
-            for (name, options) in self.engine.mqtt_index(io.rows).listeners(to.as_str(), &message.topic) {
+            let index = self.engine.mqtt_index(io.rows);
+            if message.qos == 0 && index.names(Kind::ConnectedMember, to.as_str(), "").next().is_none() {
+                return hosts;
+            }
+            for (looked_at, (name, options)) in index.listeners(to.as_str(), &message.topic).enumerate() {
+                if message.qos == 0 && looked_at == LISTENERS_MAX {
+                    return self.other_shards().collect();
+                }
                 if add(&name, options) {
                     break;
                 }

@@ -4,7 +4,7 @@
 //! A part that changes something is recorded with its answer, and a repeat gets that answer. If a failover has lost the
 //! record, the part is executed again: changes that were already made stay and count as done.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use prost::Message;
@@ -19,7 +19,7 @@ use crate::engine::account::roster::long::RosterListing;
 use crate::engine::account::roster::row::{RosterRow, roster_key};
 use crate::engine::hooks::{Cause, ClientIndex, Clients};
 use crate::engine::lifecycle::endings::Ending;
-use crate::engine::mqtt_index;
+use crate::engine::mqtt_index::OnlineAccounts;
 use crate::engine::operations::scans::Subject;
 use crate::engine::session::Receipt;
 use crate::engine::shards::revocations::fleet_timed_out;
@@ -285,18 +285,11 @@ impl<H: Hooks> Administration<'_, H> {
         match task {
             Task::Count(users) => match AccountListing::count(users, self.slots()) {
                 Some(listing) => return Ok(Part::ToRead(Box::new(listing.of_domain(only)))),
-                None => outcome.add_field(users.fields().0, self.present(awake, users, only, io).len().to_string()),
+                None => return self.present(awake, users, None, only, io),
             },
             Task::List(users) => match AccountListing::list(users, self.slots(), order.max) {
                 Some(listing) => return Ok(Part::ToRead(Box::new(listing.of_domain(only)))),
-                None => {
-                    let present = self
-                        .present(awake, users, only, io)
-                        .into_iter()
-                        .take(order.max)
-                        .collect();
-                    outcome.fields.insert(users.fields().1.to_owned(), present);
-                }
+                None => return self.present(awake, users, Some(order.max), only, io),
             },
             Task::Stop(_) if !self.engine.alone => {
                 outcome.conflict = Some("the nodes of a cluster are drained and stopped one at a time".to_owned());
@@ -453,33 +446,20 @@ impl<H: Hooks> Administration<'_, H> {
         self.engine.config.map.slots_of(self.engine.id).collect()
     }
 
-    /// The accounts that are online, active or idle: of one domain, or of all.
-    fn present(&self, awake: AllAwake, users: Users, only: Option<&str>, io: &Io<'_>) -> HashSet<String> {
-        let all = || self.engine.sessions.iter(awake).map(|(_, session)| session);
-        let sessions = || all().filter(|session| !session.is_domain());
-        let online = || sessions().map(|session| session.full.bare_str());
-        let is_here = |account: &&str| self.engine.config.shard_of(account) == self.engine.id;
-        let connected = [mqtt_index::Kind::Connected, mqtt_index::Kind::ConnectedMember]
-            .map(|kind| self.engine.mqtt_index(io.rows).names(kind, "", ""));
-        let connected = Vec::from_iter(connected.into_iter().flatten());
-        let clients = || {
-            connected
-                .iter()
-                .map(|name| crate::link::mqtt::peer::account_of(name))
-                .filter(is_here)
-        };
-        let available = || sessions().filter(|session| session.presence.is_some());
-        let active = || available().map(|session| session.full.bare_str()).chain(clients());
-        let mut present: HashSet<&str> = match users {
-            Users::Active => active().collect(),
-            Users::Idle => {
-                let active: HashSet<_> = active().collect();
-                online().filter(|account| !active.contains(account)).collect()
-            }
-            _ => online().chain(clients()).collect(),
-        };
-        present.retain(|account| only.is_none_or(|only| account.rsplit('@').next() == Some(only)));
-        present.into_iter().map(str::to_owned).collect()
+    /// Counts the accounts that are online, active or idle, or lists up to `max`: of one domain, or of all.
+    fn present(
+        &self,
+        awake: AllAwake,
+        users: Users,
+        max: Option<usize>,
+        only: Option<&str>,
+        io: &Io<'_>,
+    ) -> Result<Part, StanzaError> {
+        let mut accounts = OnlineAccounts::new(self.engine, awake, users, max, only);
+        Ok(match accounts.read_at_once(self.engine, io)? {
+            true => Part::Done(accounts.outcome()),
+            false => Part::ToRead(Box::new(accounts)),
+        })
     }
 
     /// §4.23: queues an announcement for the available resources of one domain or of all, and returns whether there was

@@ -72,13 +72,17 @@ impl<H: Hooks> Router<'_, H> {
             .unwrap_or_default()
     }
 
-    /// A page of the sessions of one account, or of all, from that number on.
+    /// A page of the sessions of one account, or of all, from that number on. A leader that is still on its way there answers with an
+    /// empty page and the same number.
     pub(super) fn list_sessions(&self, account: Option<&BareJid>, from: u32, io: &Io<'_>) -> Administered {
         let page_of_clients = |address: &str, skipped: u32| {
             let sessions =
                 self.hooks
                     .client_index()
                     .listed(self.engine, address, (skipped as usize, CLIENTS_PAGE as usize), io);
+            let Some(sessions) = sessions else {
+                return (Vec::new(), Some(from));
+            };
             let next = from
                 .checked_add(CLIENTS_PAGE)
                 .filter(|_| sessions.len() == CLIENTS_PAGE as usize);
