@@ -17,7 +17,7 @@ Time-outs are as shipped, and longer with --cut.
 
 The run stops at --memory-gib, when the machine has 512 MiB left, or at Ctrl-C, and then keeps the nodes' logs. It leaves no process
 and no data, and changes no kernel setting: one that is too low is named before the first login.
-Exit code 1: a session or an acknowledged message was lost, or the run had to stop. The report has what was measured until then.
+Exit code 1: a session or an acknowledged message was lost, a reading waited too long, or the run had to stop. The report has what was measured until then.
 """
 
 import argparse
@@ -111,6 +111,7 @@ if __name__ == "__main__":
     flags.add_argument("--tls-sessions", type=command.at_least(0), help="TLS 1.3 for so many (as many as fit into --memory-gib, at least half)")
     flags.add_argument("--interval", type=command.above_zero, default=300, help="seconds between two readings of a device (%(default)s)")
     flags.add_argument("--reports", type=command.at_least(1), default=1, help="readings of each device (%(default)s)")
+    flags.add_argument("--wait-max", type=command.above_zero, default=3, help="seconds that a reading may wait after the kill (%(default)s)")
     flags.add_argument("--cores", type=command.at_least(1), help="core nodes (3; 1 with --cut)")
     flags.add_argument("--shards", type=command.at_least(1), default=16, help="(%(default)s)")
     instead = flags.add_mutually_exclusive_group()

@@ -142,6 +142,8 @@ class Run:
         after_kill = (second for second in outcome["series"] if second["phase"] == "measure" and outcome["unix_time"] + second["at"] > killed_at)
         stall = max((second["acknowledgement"]["max_us"] for second in after_kill), default=0) / 1e6
         self.note({"longest wait after the kill, s": number(stall)})
+        if stall > self.options.wait_max:
+            result.failures.append(f"a reading waited {number(stall)} s after the kill, and {number(self.options.wait_max)} s are allowed")
         stream = self.check_stream()
         result.measured["stream"] = {
             "source": self.source, **cost,

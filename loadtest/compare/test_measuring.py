@@ -61,7 +61,7 @@ class Runs(unittest.TestCase):
         self.assertIn("make million, 240 sessions", self.plan())
 
     def test_the_stream_has_every_reading_although_a_core_is_killed(self) -> None:
-        self.script("million.py --sessions 40 --tls-sessions 20 --per-edge 20 --shards 3 --idle-seconds 0 --interval 1 --reports 3")
+        self.script("million.py --sessions 40 --tls-sessions 20 --per-edge 20 --shards 3 --idle-seconds 0 --interval 1 --reports 3 --wait-max 600")
         figures = json.loads((self.out / "million.json").read_text())["figures"]
         self.assertGreaterEqual(int(figures["records in the stream"]), 120)
         self.assertEqual((figures["records in the stream"], figures["sockets that closed"]), (figures["readings acknowledged"], "0"))
