@@ -1,7 +1,7 @@
 //! Widening: all shards get the things that name an account, because its rights are asked outside of its own shard.
 //!
 //! That holds for a fleet, for an account that grants topics or lists nodes, and for the reader of an aggregator. The account's
-//! shard leads the [steps](WideningStep). It has a row until they are complete, so a new leader begins them again.
+//! shard leads the [steps](Step). It has a row until they are complete, so a new leader begins them again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
