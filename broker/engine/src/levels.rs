@@ -8,7 +8,7 @@
 //! level 7 on, splits shards from level 15 on and names machines from level 30 on.
 
 /// The highest level that this program knows.
-pub const HIGHEST: u32 = 31;
+pub const HIGHEST: u32 = 32;
 
 // Level 2
 
@@ -313,3 +313,5 @@ pub const RECORD_IDS: u32 = 31;
 pub const CONFIRMED_VOIDS: u32 = 31;
 /// The notes of sessions that become unavailable before a new leader has read the listeners of all rooms.
 pub const UNREAD_LISTENERS: u32 = 31;
+
+// Level 32

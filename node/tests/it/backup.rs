@@ -483,9 +483,9 @@ fn a_cluster_that_cannot_take_a_backup_is_left_as_it_is() {
             "the backup is of a broker that serves capulet.example, and this one does not: add it to `domains` at every node, or nobody there could log in",
         ),
         (
-            "\"feature_level\": 31",
+            "\"feature_level\": 32",
             "\"feature_level\": 77",
-            "the backup needs feature level 77, but this cluster is at 31, and this program knows 31: upgrade it first",
+            "the backup needs feature level 77, but this cluster is at 32, and this program knows 32: upgrade it first",
         ),
     ] {
         copy(&whole, &changed);
