@@ -315,3 +315,6 @@ pub const CONFIRMED_VOIDS: u32 = 31;
 pub const UNREAD_LISTENERS: u32 = 31;
 
 // Level 32
+
+/// Shards keep no copy of a sold thing's owner if the time of the sale in the thing's shard is exact for their values.
+pub const SHARED_SALE_TIMES: u32 = 32;

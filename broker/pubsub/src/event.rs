@@ -9,7 +9,7 @@ use heronry_broker_engine::link::address::{NodeId, notification_id};
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::{MessageType, Stanza};
 use heronry_xmpp::xep::data_forms::{self, Field, FieldType, Form};
-use heronry_xmpp::xep::date_time::date_time;
+use heronry_xmpp::xep::date_time::{date_time, date_time_micros};
 use heronry_xmpp::xep::pubsub::{NS_EVENT, NS_SEQUENCE};
 use heronry_xmpp::xml::{Element, Verbatim};
 
@@ -61,9 +61,14 @@ impl Evaluation<'_> {
     pub(crate) fn last_item_message(&mut self, node: &Node, id: &str, item: &ItemRow) -> Stanza {
         let element = item_element(NS_EVENT, &node.config, id, item, node.config.deliver_payloads);
         let event = Element::new("event", NS_EVENT).with_child(items_event(&self.address.node, [element]));
+        // The reader's shard compares an exact stamp with the time of the thing's claim.
+        let stamp = match self.is_undated(item) {
+            true => date_time_micros(item.at),
+            false => date_time(item.at),
+        };
         let delay = Element::new("delay", NS_DELAY)
             .with_attr("from", self.address.service.as_str())
-            .with_attr("stamp", date_time(item.at));
+            .with_attr("stamp", stamp);
         let number = self.message_number();
         let label = self.label_element(&item.label);
         Stanza::message(message_type(&node.config), [&event, &delay].into_iter().chain(&label))

@@ -18,7 +18,7 @@ use heronry_broker_engine::identity::{Identity, SessionIdentity};
 use heronry_broker_engine::levels;
 use heronry_broker_engine::link::address::{NodeAddress, NodeId};
 use heronry_broker_engine::link::mqtt::peer::account_of;
-use heronry_broker_engine::policy::{Action as Right, Attempt, Need, Owners};
+use heronry_broker_engine::policy::{Action as Right, Attempt, Dating, Need, Owners};
 use heronry_rows::Write;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::StanzaError;
@@ -335,6 +335,15 @@ impl<'a> Evaluation<'a> {
         let topic = topic_of(self.address);
         let check = ReadCheck::Age(Age::At(&topic, item.at));
         check_read(&self.facts(), &Party::at(reader, identity), check).is_err()
+    }
+
+    /// Whether the node's name has that of a thing whose owner this shard does not know.
+    pub(super) fn is_undated(&self, item: &ItemRow) -> bool {
+        let (owners, topic) = (
+            Owners::new(self.rows.before, self.own_slot(), self.config),
+            topic_of(self.address),
+        );
+        self.config.date_value(&owners, &topic, item.at) == Dating::Unknown && self.config.names_thing(&topic)
     }
 
     /// The items of a page of the history that the requester gets.

@@ -56,6 +56,7 @@ pub use self::rules::{Rules, Verdict};
 pub use self::standing::{HeldRoles, RoleSharing, SharedRoles, StandingRow, StandingRule, role_mark};
 pub use self::subject::{Action, Subject};
 pub use self::template::{InvalidTemplate, Part, Placeholder, literal, parts};
+pub use self::things::Dating;
 pub use self::things::names_one_thing;
 pub use self::trial::{Explanation, Question, Refusal, RefusedBy, RulesAnswer, RulesQuery, RulesRequest, Tally, Trial};
 use crate::config::Config;

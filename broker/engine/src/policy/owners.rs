@@ -107,7 +107,7 @@ pub struct OwnersEffect {
     /// Each as it is from now on.
     #[prost(message, repeated, tag = "1")]
     pub things: Vec<ThingAccess>,
-    /// They have just been claimed from a former owner, so a shard takes `since` from its own clock.
+    /// They have just been claimed from a former owner, so a shard may have to take `since` from its own clock.
     #[prost(bool, tag = "2")]
     pub are_taken_over: bool,
     /// Accounts whose shared roles have changed. Not below feature level 23.
@@ -168,8 +168,8 @@ pub(crate) struct CopyRow {
 }
 
 impl CopyRow {
-    /// Whether the thing has had a former owner, so that [`Self::since`] is a time that only this shard knows.
-    pub(crate) const fn is_resold(&self) -> bool {
+    /// Whether [`Self::since`] is a time of a sale that only this shard knows.
+    pub(crate) const fn has_own_time(&self) -> bool {
         self.since != self.access.since
     }
 }
@@ -295,6 +295,11 @@ impl<'a> Owners<'a> {
         self.copy(thing).map(|copy| copy.since)
     }
 
+    /// The same by the clock of the thing's shard, which holds for the values of all shards without a copy.
+    pub(crate) fn announced_since(&self, thing: &str) -> Option<u64> {
+        self.copy(thing).map(|copy| copy.access.since)
+    }
+
     /// The bare JID of a thing's owner.
     pub fn owner_of(&self, thing: &str) -> Option<String> {
         self.copy(thing).map(|copy| copy.access.owner)
@@ -332,13 +337,13 @@ impl ThingAccess {
         &self,
         rows: &mut EvaluationRows<'_>,
         slot: OwnSlot,
-        (now, is_taken_over): (u64, bool),
+        (now, has_own_time): (u64, bool),
         pin: Option<u32>,
     ) -> Result<(), StanzaError> {
         let key = Kept::Copy.key(slot, &self.thing);
-        // No value has the stamp `now`, so the next one does as well, and tells that the thing is resold.
+        // No value has the stamp `now`, so the next one does as well, and tells that the time is this shard's.
         let own = now + u64::from(now == self.since);
-        let mut since = if is_taken_over { own } else { self.since };
+        let mut since = if has_own_time { own } else { self.since };
         if let Some(former) = rows.read::<CopyRow>(&key)? {
             for key in former.access.named(slot) {
                 match rows.read::<NamedRow>(&key)?.filter(|row| row.since <= former.arrived) {

@@ -178,14 +178,35 @@ impl Config {
         })
     }
 
-    /// The time from which the values of a qualified topic belong to the present owner of the thing that it names;
-    /// `None` if it names no thing that has an owner.
-    pub fn owned_since(&self, owners: &Owners<'_>, qualified_topic: &str) -> Option<u64> {
-        let (domain, topic) = self.split_topic(qualified_topic)?;
-        let since = |place: &Place| {
-            let thing = local_account(place.name_in(&topic[1..])?, domain).ok()?;
-            owners.owned_since(thing.as_str())
-        };
-        self.policies.rules_of(domain)?.places.iter().filter_map(since).max()
+    /// The latest of the times that `since` has for the things which a qualified topic names.
+    pub(crate) fn latest_claim(&self, qualified_topic: &str, since: impl Fn(&str) -> Option<u64>) -> Option<u64> {
+        let things = self.things_named_by(qualified_topic);
+        things.iter().filter_map(|thing| since(thing.as_str())).max()
     }
+
+    /// What the shard of a qualified topic can tell about a value with this stamp.
+    pub fn date_value(&self, owners: &Owners<'_>, qualified_topic: &str, at: u64) -> Dating {
+        if !self.policies.name_things() {
+            return Dating::Present;
+        }
+        let things = self.things_named_by(qualified_topic);
+        let times = things.iter().map(|thing| owners.owned_since(thing.as_str()));
+        let dating = |since| match since {
+            Some(since) if at < since => Dating::Former,
+            Some(_) => Dating::Present,
+            None => Dating::Unknown,
+        };
+        times.map(dating).max().unwrap_or(Dating::Unknown)
+    }
+}
+
+/// Whose a value is, among the owners of the things that its topic names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Dating {
+    /// It is of the present owner, or no policy names things.
+    Present,
+    /// The shard has no copy of an owner, so the reader's shard decides.
+    Unknown,
+    /// It is from before the present owner's claim.
+    Former,
 }

@@ -20,6 +20,7 @@ use heronry_broker_engine::engine::account::disco;
 use heronry_broker_engine::engine::account::roster::relation::RosterRelation;
 use heronry_broker_engine::engine::owners::Waiter;
 use heronry_broker_engine::engine::rights::Party;
+use heronry_broker_engine::engine::rights::notifications::topic_of;
 use heronry_broker_engine::engine::scans::Subject;
 use heronry_broker_engine::engine::session::Receipt;
 use heronry_broker_engine::engine::{Awake, Engine, Event, Io, Output, Transaction};
@@ -321,6 +322,9 @@ impl PubsubService<'_> {
         }
         for effect in effects {
             self.carry_out_for_node(transaction, effect, io);
+        }
+        if self.engine.shares_owners() && address.service.local().is_none() {
+            self.engine.note_value(&topic_of(address));
         }
         for invalid in &invalid {
             self.engine

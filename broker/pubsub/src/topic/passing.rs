@@ -110,6 +110,7 @@ impl PubsubService<'_> {
             self.engine.finish(transaction, io);
         }
         if !access.keeps_nothing {
+            self.engine.note_value(&publish.topic);
             let bytes_max = self.engine.config().limits.mqtt.topic_cache_bytes;
             self.pubsub.topics.cache.set_unstored(publish, at, bytes_max);
         }

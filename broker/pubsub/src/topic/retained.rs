@@ -11,7 +11,7 @@ use heronry_broker_engine::engine::{Administered, Effect, Io, Transaction};
 use heronry_broker_engine::link::ShardId;
 use heronry_broker_engine::link::retained::{Query, RetainedEffect, RetainedValue, Step};
 use heronry_broker_engine::link::streams::{Answer, RetainedPage};
-use heronry_broker_engine::policy::Owners;
+use heronry_broker_engine::policy::{Dating, Owners};
 
 use crate::PubsubService;
 use crate::topic::rows::{RetainedRow, retained_key, topic_of_retained};
@@ -264,13 +264,12 @@ impl PubsubService<'_> {
             };
             let sequencer = is_recent.then(|| sequencer.unwrap_or_else(own));
             let (config, rows) = (self.engine.config(), self.engine.rows(io));
-            let since = || config.owned_since(&Owners::new(&rows, self.engine.own_slot(), config), topic);
-            let since = config.policies.name_things().then(since);
+            let dating = config.date_value(&Owners::new(&rows, self.engine.own_slot(), config), topic, at);
             page.versions.push(Version {
                 at,
                 sequencer,
-                is_former: since.is_some_and(|since| since.is_none_or(|since| at < since)),
-                is_undated: since == Some(None) && self.engine.may_lack_copies(),
+                is_former: dating != Dating::Present,
+                is_undated: dating == Dating::Unknown && self.engine.may_lack_copies(),
                 is_by_office,
                 is_by_rules,
             });

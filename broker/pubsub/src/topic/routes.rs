@@ -23,6 +23,7 @@ use heronry_broker_engine::link::mqtt::peer::RouteRow;
 use heronry_broker_engine::link::mqtt::peer::{
     Audience, HandOn, Member, Publication, Publish, Routing, Share, account_of,
 };
+use heronry_broker_engine::policy::{Dating, Owners};
 use heronry_broker_engine::shard_map::ShardMap;
 use heronry_broker_engine::topic_index::Index;
 
@@ -281,6 +282,7 @@ impl PubsubService<'_> {
         }
         if !members.is_empty() && self.engine.config().policies.name_things() {
             let at = self.engine.stamp(io).0;
+            self.engine.note_value(topic);
             let shares = members.iter_mut().filter_map(|(_, member)| member.share.as_mut());
             shares.for_each(|share| share.at = at);
         }
@@ -357,16 +359,12 @@ impl PubsubService<'_> {
             return self.engine.count_loss(Loss::MqttSharedMember, former, lost, io);
         };
         let has_returned = client == former;
-        let since = self.engine.config().policies.name_things().then(|| {
-            let rows = self.engine.rows(io);
-            let owners =
-                heronry_broker_engine::policy::Owners::new(&rows, self.engine.own_slot(), self.engine.config());
-            self.engine.config().owned_since(&owners, topic)
-        });
+        let (config, rows) = (self.engine.config(), self.engine.rows(io));
+        let dating = config.date_value(&Owners::new(&rows, self.engine.own_slot(), config), topic, share.at);
         let share = Some(Share {
             has_returned,
-            is_former: since.is_some_and(|since| since.is_none_or(|since| share.at < since)),
-            is_undated: since == Some(None) && self.engine.may_lack_copies(),
+            is_former: dating != Dating::Present,
+            is_undated: dating == Dating::Unknown && self.engine.may_lack_copies(),
             ..share.clone()
         });
         let (to, member) = (

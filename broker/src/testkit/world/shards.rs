@@ -173,6 +173,11 @@ impl World {
         self.with_replica(place, None, step);
     }
 
+    /// Sets a shard's clock ahead of the others. It stands until they have reached it.
+    pub fn set_clock_ahead(&mut self, shard: usize, ahead: Duration) {
+        self.hosts[shard].clock = BEGINNING + (self.elapsed + ahead).as_micros() as u64;
+    }
+
     /// Lets who leads the shard take a step, or a follower.
     pub(super) fn with_replica(
         &mut self,

@@ -36,12 +36,12 @@ pub(super) fn household(level: u32) -> World {
     world
 }
 
-fn shard_of(world: &World, user: &str) -> usize {
+pub(super) fn shard_of(world: &World, user: &str) -> usize {
     world.shard_of(&desk(user).bare())
 }
 
 /// The shards whose rows about owners name a user.
-fn keepers(world: &World, user: &str) -> Vec<usize> {
+pub(super) fn keepers(world: &World, user: &str) -> Vec<usize> {
     let name = desk(user).bare().to_string();
     let names = |key: &[u8]| Table::of_key(key) == Some(Table::ThingAccessCopy) && key.ends_with(name.as_bytes());
     let disks = world.disks().enumerate();
@@ -51,7 +51,7 @@ fn keepers(world: &World, user: &str) -> Vec<usize> {
 }
 
 /// Topics of Bob in different shards, none of which has a user.
-fn far_topics<const N: usize>(world: &World, pattern: &str) -> [String; N] {
+pub(super) fn far_topics<const N: usize>(world: &World, pattern: &str) -> [String; N] {
     let mut taken = Vec::from(USERS.map(|user| shard_of(world, user)));
     let mut topics = (0..).map(|number| pattern.replace('*', &number.to_string()));
     [(); N].map(|()| {
@@ -69,16 +69,28 @@ fn far_topics<const N: usize>(world: &World, pattern: &str) -> [String; N] {
     })
 }
 
-fn items(world: &mut World, user: &str, node: &str) -> String {
+pub(super) fn items(world: &mut World, user: &str, node: &str) -> String {
     world.pubsub(user, "get", &format!("<items node='{node}'/>"))
 }
 
-fn kill(world: &mut World, shard: usize, keep_batches: bool) {
+pub(super) fn kill(world: &mut World, shard: usize, keep_batches: bool) {
     world.fault(Fault::Leader {
         shard,
         keep_messages: false,
         keep_batches,
     });
+}
+
+/// The tables that grow by a change, each with its further rows.
+pub(super) fn rows_added(world: &mut World, change: impl FnOnce(&mut World)) -> Vec<(Table, usize)> {
+    // These tables have effects under way, and a row for each pair of shards.
+    let passing = [Table::Outbox, Table::OutboxLast, Table::InboxLast, Table::Executed];
+    let lasting = Table::ALL.iter().filter(|table| !passing.contains(table));
+    let before = Vec::from_iter(lasting.map(|table| (*table, world.rows_in(*table))));
+    change(world);
+    world.calm();
+    let added = |(table, rows): (Table, usize)| (table, world.rows_in(table).saturating_sub(rows));
+    before.into_iter().map(added).filter(|(_, rows)| *rows > 0).collect()
 }
 
 #[test]
@@ -91,20 +103,7 @@ fn one_more_claimed_device_has_as_many_rows_at_64_shards_as_at_4() {
         apply(&mut world, POLICY);
         claim(&mut world, "ann", "bob");
         let (owner, lamp) = (world.subscriber("ann/c", "d/+/state", 1), world.client("lamp/c"));
-        // These tables have effects under way, and a row for each pair of shards.
-        let passing = [Table::Outbox, Table::OutboxLast, Table::InboxLast, Table::Executed];
-        let rows = |world: &World| {
-            let lasting = Table::ALL.iter().filter(|table| !passing.contains(table));
-            Vec::from_iter(lasting.map(|table| (*table, world.rows_in(*table))))
-        };
-        let before = rows(&world);
-        claim(&mut world, "ann", "lamp");
-        world.calm();
-        let added = rows(&world)
-            .into_iter()
-            .zip(before)
-            .filter(|(after, before)| after.1 > before.1);
-        let added = Vec::from_iter(added.map(|((table, after), (_, before))| (table, after - before)));
+        let added = rows_added(&mut world, |world| claim(world, "ann", "lamp"));
         world.publish(lamp, retained("d/lamp/state", "on"));
         assert_eq!(world.got(owner), ["d/lamp/state on"]);
         assert_eq!(keepers(&world, "lamp").len(), 2);
@@ -436,22 +435,4 @@ fn an_account_with_more_things_than_a_slice_has_becomes_wide() {
     (0..2).for_each(|_| world.sleep(1));
     assert_has(&(at_once + &world.stanzas_of("ann")), DONE);
     assert_eq!(keepers(&world, "bob").len(), usize::from(SHARDS));
-}
-
-#[test]
-fn every_shard_keeps_its_own_time_of_a_sale_through_an_upgrade_a_change_and_a_split() {
-    for level in [levels::MIGRATIONS - 1, levels::HIGHEST] {
-        let mut world = household(level);
-        claim(&mut world, "ann", "eve");
-        sell(&mut world);
-        world.set_level(levels::HIGHEST);
-        request(&mut world, "dan", &rule("Read", true, ""));
-        world.split(2 * SHARDS);
-        world.get_over_split();
-        (0..4).for_each(|_| world.sleep(1));
-        assert_eq!(
-            ["bob", "eve"].map(|thing| keepers(&world, thing).len()),
-            [world.disks().count(), 2]
-        );
-    }
 }

@@ -60,13 +60,14 @@ impl<'a> Content<'a> {
         }
     }
 
-    /// A stanza. The node of a notification has checked the age of its items.
+    /// A stanza. The node of a notification has checked the age of its items, unless `age` says otherwise.
     #[inline]
     pub(super) const fn stanza(
         (source, sender): (&'a str, Option<&'a Jid>),
         is_signal: bool,
         audience: Audience<'a>,
         revealed_topics: &'a [String],
+        age: Age<'a>,
         label: Option<&'a Label>,
     ) -> Self {
         Self {
@@ -77,7 +78,7 @@ impl<'a> Content<'a> {
             standing: &[],
             topic: None,
             revealed_topics,
-            age: Age::Live,
+            age,
             label,
             unwanted_command_of: None,
         }
@@ -220,4 +221,6 @@ pub enum Age<'a> {
     Former(&'a str),
     /// At this stamp of the topic's shard, which knows of no owner. It is of a former owner unless this shard knows one.
     Undated(&'a str, u64),
+    /// The same for the last item of a pubsub node, which is hidden only if this shard knows a later claim.
+    LastItem(&'a str, u64),
 }

@@ -6,6 +6,8 @@ use crate::engine::Config;
 use crate::link::address::{NodeAddress, NodeId, node_of_notification};
 use crate::link::pubsub::attachments;
 use heronry_xmpp::stanza::Stanza;
+use heronry_xmpp::xep::date_time::parse_date_time;
+use heronry_xmpp::xep::delay;
 use heronry_xmpp::xep::pubsub::NS_EVENT;
 use heronry_xmpp::xml::Element;
 
@@ -53,6 +55,14 @@ pub fn topics_in(stanza: &Stanza, config: &Config) -> Vec<String> {
     nodes.dedup();
     let topic = |node| topic_of(&NodeAddress::new(service.to_bare(), node)).into_owned();
     nodes.into_iter().map(topic).collect()
+}
+
+/// The stamp of a last item whose node knows no owner of its thing. Only then does the node's `<delay/>` have microseconds.
+pub(super) fn undated_stamp(notification: &Stanza) -> Option<u64> {
+    let (root, service) = (notification.root_element().ok()?, notification.from.as_ref()?);
+    let is_of_node = |child: &&Element| child.is("delay", delay::NS) && child.attr("from") == Some(service.as_str());
+    let stamp = root.children().find(is_of_node)?.attr("stamp")?;
+    parse_date_time(stamp).filter(|_| stamp.contains('.'))
 }
 
 /// Whether a stanza is a notification or a digest about items.

@@ -153,10 +153,26 @@ fn check_audience(facts: &Facts<'_>, reader: &Party<'_, '_>, audience: Audience<
 /// Whether a value is from before the owner of the thing that its topic names, and only that owner's right lets the
 /// party read the topic.
 fn is_of_former_owner(facts: &Facts<'_>, reader: &Party<'_, '_>, age: Age<'_>) -> bool {
-    let owned_since = |topic| facts.config.owned_since(&facts.owners()?, topic);
+    let owned_since = |topic| facts.config.latest_claim(topic, |it| facts.owners()?.owned_since(it));
+    let announced = |topic| {
+        facts
+            .config
+            .latest_claim(topic, |it| facts.owners()?.announced_since(it))
+    };
     let topic = match age {
-        Age::Undated(topic, at) if owned_since(topic).is_some_and(|since| since <= at) => return false,
-        Age::Former(topic) | Age::Undated(topic, _) => topic,
+        Age::Undated(topic, at) => match announced(topic) {
+            Some(since) if since <= at => return false,
+            // Without a copy no owner gives the right, but a contract may.
+            None if facts
+                .check_rules(reader, Attempt::Topic(Action::Subscribe, topic))
+                .is_ok() =>
+            {
+                return false;
+            }
+            _ => topic,
+        },
+        Age::LastItem(topic, at) if announced(topic).is_none_or(|since| since <= at) => return false,
+        Age::Former(topic) | Age::LastItem(topic, _) => topic,
         // Such a reader must not make the shard ask for a copy.
         Age::At(topic, _) if facts.needs.is_some() && facts.reads_whoever_owns(reader, topic) => return false,
         Age::At(topic, at) if facts.config.policies.name_things() && !reader.is_operator(facts.config) => {

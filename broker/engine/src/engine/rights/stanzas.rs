@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use super::notifications::{has_items, topics_in};
+use super::notifications::{has_items, topics_in, undated_stamp};
 use super::{
-    Accounts, Asking, Audience, Content, Denial, Facts, Party, Permit, Read, ReadPermit, Target, WritePermit, may_read,
-    may_write,
+    Accounts, Age, Asking, Audience, Content, Denial, Facts, Party, Permit, Read, ReadPermit, Target, WritePermit,
+    may_read, may_write,
 };
 use crate::engine::account::gateway_store;
 use crate::engine::{Awake, Config, Engine, Io, SessionIndex};
@@ -32,6 +32,8 @@ pub struct Revealed<'a> {
     source: &'a str,
     /// There are none unless it is a notification of a service with rules.
     topics: Vec<String>,
+    /// The stamp of a last item whose age its node could not check.
+    undated: Option<u64>,
     label: Option<Label>,
     is_signal: bool,
     /// It has waited in a queue, and its node admits only these by now.
@@ -56,6 +58,9 @@ impl<'a> Revealed<'a> {
         Self {
             stanza,
             source,
+            undated: (!topics.is_empty() && config.policies.name_things())
+                .then(|| undated_stamp(stanza))
+                .flatten(),
             topics,
             label: config
                 .policies
@@ -125,6 +130,7 @@ impl<'a> Revealed<'a> {
             self.is_signal,
             audience,
             &self.topics,
+            self.undated.map_or(Age::Live, |at| Age::LastItem(&self.topics[0], at)),
             label,
         ))
     }
@@ -339,7 +345,14 @@ impl Label {
 }
 
 fn only_labelled<'a>(content: &Content<'a>) -> Content<'a> {
-    Content::stanza((content.source, None), true, Audience::All, &[], content.label)
+    Content::stanza(
+        (content.source, None),
+        true,
+        Audience::All,
+        &[],
+        Age::Live,
+        content.label,
+    )
 }
 
 /// The label of a stanza by the catalogue of its sender's domain, and by that of its recipient's.

@@ -1,7 +1,7 @@
 //! Keeping: which copies of owners a shard keeps, and the background pass that deletes the others.
 //!
 //! A shard keeps a copy that is *needed* or *pinned*. It is needed if the thing, its owner or an account in its rules can
-//! have a session in the shard, or if the thing has changed hands: each shard has the moment of that by its own clock.
+//! have a session in the shard, or if the shard has its [own time](super::selling) of the thing's sale.
 //! It is pinned if a request has asked for it, or if a node of the shard relies on it.
 //!
 //! The pass is two migrations. The first *marks*: it pins copies and notes wide accounts, by the shard's fleets, grants and
@@ -14,7 +14,8 @@ use heronry_xmpp::sasl::is_reserved;
 use heronry_xmpp::stanza::StanzaError;
 
 use crate::engine::{Engine, Io, Migration, Transaction};
-use crate::policy::{Callers, CopyRow, Extent, Kept, OwnersEffect, Subject, ThingAccess, WideRow};
+use crate::levels;
+use crate::policy::{Callers, CopyRow, Extent, Kept, Subject, ThingAccess, WideRow};
 use crate::policy::{grantors_in, pin_copy};
 use crate::rows::{EvaluationRows, decode};
 use crate::tables::pubsub::of_service;
@@ -54,21 +55,24 @@ impl Engine {
         &self,
         rows: &EvaluationRows<'_>,
         access: &ThingAccess,
-        effect: &OwnersEffect,
+        is_answer: bool,
+        has_own_time: bool,
     ) -> Result<Option<u32>> {
         if access.owner.is_empty() || !self.may_lack_copies() {
             return Ok(Some(0));
         }
         let former: Option<CopyRow> = rows.read(&Kept::Copy.key(self.own_slot(), &access.thing))?;
         let is_new_owner = former.as_ref().is_none_or(|former| former.access.since != access.since);
-        let is_resold = effect.are_taken_over || (!is_new_owner && former.as_ref().is_some_and(CopyRow::is_resold));
-        let is_pinned = effect.is_answer
+        let has_own_time = has_own_time || (!is_new_owner && former.as_ref().is_some_and(CopyRow::has_own_time));
+        // Older programs do not check the age of a last item in its reader's shard.
+        let hides_last_items = self.feature_level < levels::SHARED_SALE_TIMES;
+        let is_pinned = is_answer
             || former.is_some_and(|former| former.pin == self.pin())
-            || (is_new_owner && !is_resold && self.has_older_nodes(rows, access)?);
+            || (hides_last_items && is_new_owner && !has_own_time && self.has_older_nodes(rows, access)?);
         if is_pinned {
             return Ok(Some(self.pin()));
         }
-        Ok((is_resold || !self.is_marked() || self.is_needed(rows, access)?).then_some(0))
+        Ok((has_own_time || !self.is_marked() || self.is_needed(rows, access)?).then_some(0))
     }
 
     /// Does the next slice of the pass, if one is due.
@@ -220,7 +224,7 @@ impl Engine {
             }
             let copy: CopyRow = decode(value)?;
             let access = &copy.access;
-            if copy.pin != self.pin() && !copy.is_resold() && !self.is_needed(rows, access)? {
+            if copy.pin != self.pin() && !copy.has_own_time() && !self.is_needed(rows, access)? {
                 written += 2 + access.rules.len();
                 ThingAccess::without_owner(&access.thing).copy_into(rows, self.own_slot(), (0, false), None)?;
             }

@@ -11,6 +11,7 @@ use prost::Message;
 
 pub use super::wanting::{Waiter, not_known_yet};
 
+use super::selling::RecentValues;
 use super::wanting::Wanting;
 use super::widening::Widenings;
 use crate::engine::{Administered, Effect, Engine, Hooks, Io, Router, Transaction};
@@ -34,6 +35,7 @@ pub(crate) struct Sharing {
     awaited: Vec<(ShardId, u64)>,
     /// Grows with each change of the copies.
     changes: u64,
+    pub(super) recent: RecentValues,
     pub(super) wanting: Wanting,
     pub(super) widenings: Widenings,
 }
@@ -111,11 +113,13 @@ pub fn unconfirmed() -> StanzaError {
 impl Engine {
     /// Reads the shared domains at the start of a term.
     pub(crate) fn load_owners(&mut self, io: &Io<'_>) -> Result<(), RowsError> {
+        let last_stamp = self.clock.max(io.now.0);
         let (prefix, sharing) = (Kept::Sharing.key(self.own_slot(), ""), &mut self.sharing);
         *sharing = Sharing {
             changes: sharing.changes + 1,
             ..Sharing::default()
         };
+        sharing.recent.complete_after = last_stamp;
         for_each_row(io.rows, &prefix, |key, value| {
             let domain = std::str::from_utf8(key.get(prefix.len()..)?).ok()?;
             let row = SharingRow::decode(value.clone()).ok()?;
@@ -128,6 +132,8 @@ impl Engine {
     /// Shares a domain, unless it is.
     pub(crate) fn share_owners(&mut self, transaction: &mut Transaction, domain: &str) {
         if !self.shares_owners_of(domain) {
+            let recent = &mut self.sharing.recent;
+            recent.complete_after = recent.complete_after.max(self.clock);
             self.change_sharing(transaction, domain, |_| {});
         }
     }
@@ -261,13 +267,14 @@ impl Engine {
         if effect.is_answer {
             self.sharing.wanting.wake(transaction);
         }
+        let has_own_time = effect.are_taken_over && !effect.things.iter().all(|it| self.adopt_time_of_sale(it, io));
         let (now, slot) = (self.stamp(io).0, self.own_slot());
         let before = self.rows(io);
         let mut rows = EvaluationRows::new(&before);
         for access in &effect.things {
-            let pin = self.pin_for(&rows, access, effect);
+            let pin = self.pin_for(&rows, access, effect.is_answer, has_own_time);
             if pin
-                .and_then(|pin| access.copy_into(&mut rows, slot, (now, effect.are_taken_over), pin))
+                .and_then(|pin| access.copy_into(&mut rows, slot, (now, has_own_time), pin))
                 .is_err()
             {
                 // The former copy must not go on giving rights.
