@@ -318,3 +318,7 @@ pub const UNREAD_LISTENERS: u32 = 31;
 
 /// Shards keep no copy of a sold thing's owner if the time of the sale in the thing's shard is exact for their values.
 pub const SHARED_SALE_TIMES: u32 = 32;
+/// A single shard keeps the things of an account in whose name it decides.
+pub const FOLLOWED_OWNERS: u32 = 32;
+/// The shard of an account lends other shards its things for a list of pubsub nodes.
+pub const LENT_OWNERS: u32 = 32;

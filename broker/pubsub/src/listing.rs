@@ -14,6 +14,7 @@ use super::rules::{Governed, is_enforced, opens_nodes};
 use super::subscribe::subscription_element;
 use heronry_broker_engine::engine::Config;
 use heronry_broker_engine::engine::account::disco;
+use heronry_broker_engine::engine::owners::LentOwners;
 use heronry_broker_engine::engine::rights::Facts;
 use heronry_broker_engine::identity::SessionIdentity;
 use heronry_broker_engine::link::address::{NodeAddress, NodeId};
@@ -61,6 +62,8 @@ struct Request {
     config: Arc<Config>,
     /// `None` unless access rules apply to the requester.
     governed: Option<Governed>,
+    /// The requester's things, of which the shard may have no copies.
+    lent: LentOwners,
 }
 
 impl Listing {
@@ -97,6 +100,7 @@ impl Listing {
                 now,
                 config,
                 governed: None,
+                lent: LentOwners::default(),
             },
             prefixes,
             in_order,
@@ -107,8 +111,9 @@ impl Listing {
     }
 
     /// The same listing for a requester with this identity: of the nodes that access rules let it read.
-    pub(crate) fn by(mut self, identity: &SessionIdentity) -> Self {
+    pub(crate) fn by(mut self, identity: &SessionIdentity, lent: LentOwners) -> Self {
         let request = &mut self.request;
+        request.lent = lent;
         request.governed = Governed::at(&request.config, &request.service, &request.origin, identity);
         self
     }
@@ -324,8 +329,15 @@ impl Reading<'_> {
         let request = self.request;
         let Some(governed) = &request.governed else { return true };
         let address = NodeId::new(node).map(|node| NodeAddress::new(request.service.clone(), node));
-        let facts = Facts::new(&request.config, self.rows, request.slot);
-        address.is_none_or(|address| governed.reads(&facts, &request.origin, &address))
+        let Some(address) = address else { return true };
+        let reads = |rows: &dyn Rows| {
+            governed.reads(
+                &Facts::new(&request.config, rows, request.slot),
+                &request.origin,
+                &address,
+            )
+        };
+        reads(self.rows) || request.lent.allow(self.rows, reads)
     }
 
     /// Whether a node shows itself to the requester. The entry of an unowned one may be from before the rules.

@@ -18,7 +18,7 @@ use heronry_broker_engine::identity::{Identity, SessionIdentity};
 use heronry_broker_engine::levels;
 use heronry_broker_engine::link::address::{NodeAddress, NodeId};
 use heronry_broker_engine::link::mqtt::peer::account_of;
-use heronry_broker_engine::policy::{Action as Right, Attempt, Dating, Need, Owners};
+use heronry_broker_engine::policy::{Action as Right, Attempt, Dating, Owners};
 use heronry_rows::Write;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::StanzaError;
@@ -289,14 +289,14 @@ impl<'a> Evaluation<'a> {
         self.needs = engine.map(Engine::needs);
     }
 
-    /// The answer of a request, unless a decision has missed a copy, or an aggregator's reader is not wide yet.
+    /// The answer of a request, unless a decision has missed a copy, or the shard does not follow an aggregator's reader yet.
     pub(super) fn unless_lacking(&mut self, answer: Answer) -> Answer {
         let Some(engine) = self.topic.engine.filter(|_| self.needs.is_some()) else {
             return answer;
         };
         for effect in &self.effects {
             if let NodeEffect::ReadAs(account) = effect {
-                engine.lacks(Need::Account(account.clone()), self.rows.before);
+                engine.lacks(engine.need_to_follow(account), self.rows.before);
             }
         }
         if let Some(governed) = self.governed.as_ref().filter(|_| engine.has_dry_runs()) {

@@ -4,6 +4,8 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
+use heronry_rows::Key;
+
 /// Needs that are noted at once. A request with more notes the rest when it is evaluated again.
 const NOTED_MAX: usize = 1024;
 
@@ -16,6 +18,10 @@ pub enum Need {
     Account(String),
     /// The same, unless no thing gives the account a right at present.
     ThingsOf(String),
+    /// All things that name an account, from now on and in this shard. This and the following are not below feature level 32.
+    Followed(String),
+    /// The things that name an account at present, for the request with this ticket.
+    Loan(String, Key),
 }
 
 /// The needs that decisions have noted, and that no request waits for yet.
@@ -42,7 +48,7 @@ impl Needs {
     }
 }
 
-/// A step in making an account wide. The account's shard leads these steps.
+/// A step by which shards get the things of an account.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Widening {
     /// A bare JID.
@@ -51,6 +57,9 @@ pub struct Widening {
     /// Its [`WideningStep`].
     #[prost(enumeration = "WideningStep", tag = "2")]
     pub(crate) step: i32,
+    /// Where a slice begins in the index of things, or the ticket of a loan.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub(crate) place: Key,
 }
 
 /// The steps of a [`Widening`], in their order. The numbers are on disk.
@@ -72,6 +81,14 @@ pub enum WideningStep {
     Resent = 6,
     /// To all shards: they have all things that name the account.
     Complete = 7,
+    /// To all shards, for a [`Need::Followed`].
+    Follow = 8,
+    /// The answer to that, with things and the place of the next slice, if there is one.
+    Slice = 9,
+    /// To the account's shard, for a [`Need::Loan`].
+    Lend = 10,
+    /// The answer to that, with things.
+    Lent = 11,
 }
 
 /// The row of an account whose things a shard keeps, although the account is in another shard.
@@ -80,6 +97,9 @@ pub(crate) struct WideRow {
     /// All shards have all of these things.
     #[prost(bool, tag = "1")]
     pub(crate) is_complete: bool,
+    /// This shard has all of them.
+    #[prost(bool, tag = "2")]
+    pub(crate) is_followed: bool,
 }
 
 /// What a pubsub node has to do with the copies of owners in its shard.

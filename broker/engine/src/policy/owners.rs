@@ -11,8 +11,11 @@ use super::{HeldRoles, Need, Needs, Subject, Widening};
 use crate::config::Config;
 use crate::rows::{EvaluationRows, read_row};
 use crate::tables::{OwnSlot, Table, shard_key};
-use heronry_rows::{Key, Rows};
+use heronry_rows::{Key, Rows, Value};
 use heronry_xmpp::stanza::StanzaError;
+
+/// Things whose names the row of an account has.
+const LISTED_MAX: usize = 32;
 
 /// What follows `thing:` in a rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,10 +119,10 @@ pub struct OwnersEffect {
     /// Things of the receiving shard that the sender asks for. This and the following are not below feature level 31.
     #[prost(string, repeated, tag = "4")]
     pub wanted: Vec<String>,
-    /// The receiver has asked for `things`, and so keeps them.
+    /// The receiver has asked for `things`, and so keeps them. To a follower it says that the account does not exist.
     #[prost(bool, tag = "5")]
     pub is_answer: bool,
-    /// A step in giving all shards the things of an account.
+    /// A step in giving shards the things of an account.
     #[prost(message, optional, tag = "6")]
     pub widening: Option<Widening>,
 }
@@ -188,13 +191,16 @@ pub fn pin_copy(rows: &mut EvaluationRows<'_>, slot: OwnSlot, config: &Config, t
 
 /// An account to which copies give a right. They do so only if they are not older than this row, so deleting it takes
 /// all rights of a removed account at once.
-#[derive(Clone, Copy, PartialEq, Message)]
+#[derive(Clone, PartialEq, Message)]
 struct NamedRow {
     #[prost(uint64, tag = "1")]
     since: u64,
     /// The copies that rely on it.
     #[prost(uint64, tag = "2")]
     copies: u64,
+    /// The things of those copies. Some are missing if there have been too many, or if an older program has written the row.
+    #[prost(string, repeated, tag = "3")]
+    things: Vec<String>,
 }
 
 /// The copies in the rows of one shard. A row that cannot be read gives no right.
@@ -305,6 +311,15 @@ impl<'a> Owners<'a> {
         self.copy(thing).map(|copy| copy.access.owner)
     }
 
+    /// The things that give an account a right by its name; `None` if its row does not list them all.
+    pub(crate) fn things_of(&self, account: &str) -> Option<Vec<ThingAccess>> {
+        let named = read_row::<NamedRow>(self.rows, &Kept::Named.key(self.slot, account));
+        let named = named.ok()?.unwrap_or_default();
+        let copies = named.things.iter().filter_map(|thing| self.copy(thing));
+        let in_force = copies.filter(|copy| self.counts(&copy.access.owner, copy));
+        (named.things.len() as u64 == named.copies).then(|| in_force.map(|copy| copy.access).collect())
+    }
+
     fn copy(&self, thing: &str) -> Option<CopyRow> {
         let copy = read_row(self.rows, &Kept::Copy.key(self.slot, thing)).ok()?;
         if let (None, Some(needs)) = (&copy, self.needs) {
@@ -348,9 +363,10 @@ impl ThingAccess {
             for key in former.access.named(slot) {
                 match rows.read::<NamedRow>(&key)?.filter(|row| row.since <= former.arrived) {
                     Some(NamedRow { copies: ..=1, .. }) => rows.delete(key),
-                    Some(NamedRow { since, copies }) => {
-                        let copies = copies - 1;
-                        rows.put(key, &NamedRow { since, copies });
+                    Some(mut row) => {
+                        row.copies -= 1;
+                        row.things.retain(|thing| *thing != self.thing);
+                        rows.put(key, &row);
                     }
                     None => {}
                 }
@@ -364,8 +380,16 @@ impl ThingAccess {
             return Ok(());
         };
         for key in self.named(slot) {
-            let mut row = rows.read(&key)?.unwrap_or(NamedRow { since: now, copies: 0 });
+            let mut row = rows.read(&key)?.unwrap_or_else(|| NamedRow {
+                since: now,
+                ..NamedRow::default()
+            });
             row.copies += 1;
+            if row.copies <= LISTED_MAX as u64 {
+                row.things.push(self.thing.clone());
+            } else {
+                row.things.clear();
+            }
             rows.put(key, &row);
         }
         let (access, arrived) = (self.clone(), now);
@@ -379,6 +403,20 @@ impl ThingAccess {
             },
         );
         Ok(())
+    }
+
+    /// The rows by which it would give an account its rights in a shard.
+    pub(crate) fn lent_rows(&self, slot: OwnSlot, account: &str) -> [(Key, Value); 3] {
+        let copy = CopyRow {
+            access: self.clone(),
+            since: self.since,
+            ..CopyRow::default()
+        };
+        [
+            (Kept::Copy.key(slot, &self.thing), copy.encode_to_vec().into()),
+            (Kept::Named.key(slot, &self.owner), Value::new()),
+            (Kept::Named.key(slot, account), Value::new()),
+        ]
     }
 
     /// The keys of the accounts to which it gives a right by name.

@@ -18,7 +18,7 @@ use crate::{
 use heronry_broker_engine::devices::{Incident, Protocol};
 use heronry_broker_engine::engine::account::disco;
 use heronry_broker_engine::engine::account::roster::relation::RosterRelation;
-use heronry_broker_engine::engine::owners::Waiter;
+use heronry_broker_engine::engine::owners::{LentOwners, Waiter};
 use heronry_broker_engine::engine::rights::Party;
 use heronry_broker_engine::engine::rights::notifications::topic_of;
 use heronry_broker_engine::engine::scans::Subject;
@@ -27,7 +27,6 @@ use heronry_broker_engine::engine::{Awake, Engine, Event, Io, Output, Transactio
 use heronry_broker_engine::link::address::NodeAddress;
 use heronry_broker_engine::link::pubsub::{Notify, PubsubEffect};
 use heronry_broker_engine::link::{Durable, Forward};
-use heronry_broker_engine::policy::Need;
 use heronry_broker_engine::topic_index::unqualified;
 use heronry_rows::{Rows, Value};
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -63,16 +62,15 @@ impl PubsubService<'_> {
             return;
         };
         let (now, config) = (self.engine.stamp(io), Arc::clone(self.engine.config()));
-        if config.policies.name_things()
-            && is_enforced(&config, &service)
-            && self
-                .engine
-                .lacks(Need::ThingsOf(origin.bare_str().to_owned()), &self.engine.rows(io))
-        {
+        let lent = match config.policies.name_things() && is_enforced(&config, &service) {
+            true => self.engine.borrow_owners(origin.bare_str(), &request, io),
+            false => Some(LentOwners::default()),
+        };
+        let Some(lent) = lent else {
             return self.engine.wait_for_copies(Waiter::request(receipt, request), io);
-        }
+        };
         let listing =
-            Listing::new(question, origin, service, self.engine.own_slot(), now, config).by(&request.identity);
+            Listing::new(question, origin, service, self.engine.own_slot(), now, config).by(&request.identity, lent);
         self.engine.scan(receipt, request, Box::new(listing), io);
     }
 
@@ -343,7 +341,9 @@ impl PubsubService<'_> {
                 if self.engine.feature_level() < heronry_broker_engine::levels::PEP => {}
             NodeEffect::Durable(shard, effect) => self.enqueue_pubsub_effect(transaction, shard, effect, io),
             NodeEffect::ReadAs(account) => {
-                self.engine.widen(transaction, &account, io);
+                if self.engine.feature_level() < heronry_broker_engine::levels::FOLLOWED_OWNERS {
+                    self.engine.widen(transaction, &account, io);
+                }
                 self.engine.request_delegation(transaction, &account, io);
             }
             NodeEffect::Exclude(shard, exclusion) => {

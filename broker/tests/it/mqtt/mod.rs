@@ -23,6 +23,7 @@ mod offices;
 mod operators;
 mod order;
 mod owner_copies;
+mod owner_loans;
 mod owner_sales;
 mod owners;
 mod policy;

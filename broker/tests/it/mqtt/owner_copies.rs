@@ -18,7 +18,7 @@ const SHARDS: u16 = 16;
 /// The rows of one copy: the thing's and its owner's.
 const COPY: usize = 2;
 
-const LIST: &str = "<query xmlns='http://jabber.org/protocol/disco#items'/>";
+pub(super) const LIST: &str = "<query xmlns='http://jabber.org/protocol/disco#items'/>";
 
 pub(super) fn with_shards(shards: u16, users: &[&str]) -> World {
     let devices = users.iter().map(|user| Device::told(&desk(user))).collect();
@@ -228,6 +228,7 @@ fn a_list_has_the_nodes_of_the_owner_and_that_of_a_stranger_leaves_no_row() {
     assert_eq!(["bob", "cy"].map(|user| keepers(&world, user).len()), [2, 0]);
     let list = world.stanza("ann", &iq("get", LIST));
     topics.iter().for_each(|topic| assert_has(&list, topic));
+    assert_eq!(keepers(&world, "bob").len(), 2);
 
     erase(&mut world, &[], |_| {});
     world.sleep(2);
@@ -262,7 +263,7 @@ fn all_clients_of_a_new_fleet_have_the_rights_of_its_account_also_when_leaders_f
 }
 
 /// Ann has an aggregator that sums a topic of Eve, which she does not own yet. Returns the aggregator and the topic.
-fn aggregate(world: &mut World) -> [String; 2] {
+pub(super) fn aggregate(world: &mut World) -> [String; 2] {
     let [sum, source] = far_topics(world, "d/eve/*");
     let sum = sum.replace("eve", "ann");
     let rules = format!("{POLICY}\nallow publish,subscribe who=ann topics=d/eve/#");
@@ -276,7 +277,7 @@ fn aggregate(world: &mut World) -> [String; 2] {
 }
 
 #[track_caller]
-fn adds(world: &mut World, [sum, source]: &[String; 2], watts: u32, total: u32) {
+pub(super) fn adds(world: &mut World, [sum, source]: &[String; 2], watts: u32, total: u32) {
     let item = format!("<item><watts xmlns='urn:example'>{watts}</watts></item>");
     world.sets("eve", &format!("<publish node='{source}'>{item}</publish>"));
     world.sleep(1);
@@ -422,15 +423,20 @@ fn marking_goes_on_behind_its_cursor_after_a_failover() {
     assert_narrow(&mut world);
 }
 
-#[test]
-fn an_account_with_more_things_than_a_slice_has_becomes_wide() {
-    let mut world = household(levels::HIGHEST);
+/// Gives Ann more entries in her shard's index of things than one slice has.
+pub(super) fn fill_slice(world: &mut World) {
     for node in 0..520 {
         let key = format!("<str name='KEY' value='{node}'/>");
         let register =
             format!("<register xmlns='urn:xmpp:iot:discovery' nodeId='{node}' selfOwned='true'>{key}</register>");
-        request(&mut world, "ann", &register);
+        request(world, "ann", &register);
     }
+}
+
+#[test]
+fn an_account_with_more_things_than_a_slice_has_becomes_wide() {
+    let mut world = household(levels::LENT_OWNERS - 1);
+    fill_slice(&mut world);
     let at_once = world.stanza("ann", &iq("get", LIST));
     (0..2).for_each(|_| world.sleep(1));
     assert_has(&(at_once + &world.stanzas_of("ann")), DONE);

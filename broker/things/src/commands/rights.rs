@@ -10,7 +10,7 @@ use heronry_broker_engine::devices::Cause;
 use heronry_broker_engine::engine::owners::not_known_yet;
 use heronry_broker_engine::engine::rights::Delegation;
 use heronry_broker_engine::identity::Identity;
-use heronry_broker_engine::policy::{self, Need, Owners, Subject, Verdict};
+use heronry_broker_engine::policy::{self, Owners, Subject, Verdict};
 use heronry_mqtt::topic;
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::Condition;
@@ -87,7 +87,10 @@ fn check_topics(cx: &Evaluation<'_>, (order, identity): (&Order, Option<&Identit
         let is_allowed = match config.verdict(&sender, action, &topic) {
             // The sender's right at that thing is asked about at each turn, so this shard has to follow all its things.
             Verdict::Unmatched(_)
-                if names_another() && cx.engine.lacks(Need::Account(order.account.clone()), cx.rows.before) =>
+                if names_another()
+                    && cx
+                        .engine
+                        .lacks(cx.engine.need_to_follow(&order.account), cx.rows.before) =>
             {
                 return Err(not_known_yet());
             }

@@ -3,12 +3,13 @@
 //!
 //! That begins when a domain's policy first names things: the domain is *shared* from then on.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
 
+pub use super::lending::LentOwners;
 pub use super::wanting::{Waiter, not_known_yet};
 
 use super::selling::RecentValues;
@@ -37,6 +38,8 @@ pub(crate) struct Sharing {
     changes: u64,
     pub(super) recent: RecentValues,
     pub(super) wanting: Wanting,
+    /// The accounts that this shard begins to follow, with the shards that have more of their things.
+    pub(super) following: BTreeMap<String, BTreeSet<ShardId>>,
     pub(super) widenings: Widenings,
 }
 
@@ -241,7 +244,7 @@ impl Engine {
         io: &mut Io<'_>,
     ) {
         match &effect.widening {
-            Some(widening) => self.widening_arrives(transaction, from, widening, io),
+            Some(widening) => self.widening_arrives(transaction, from, widening, effect, io),
             None if effect.wanted.is_empty() => self.copy_owners(transaction, effect, io),
             None => self.answer_wanted(transaction, from, &effect.wanted, io),
         }
@@ -255,7 +258,7 @@ impl Engine {
     }
 
     /// Takes the changes that a shard has announced.
-    fn copy_owners(&mut self, transaction: &mut Transaction, effect: &OwnersEffect, io: &Io<'_>) {
+    pub(super) fn copy_owners(&mut self, transaction: &mut Transaction, effect: &OwnersEffect, io: &Io<'_>) {
         self.sharing.changes += 1;
         for access in &effect.things {
             let (need, is_void) = (

@@ -10,7 +10,8 @@ use heronry_rows::Rows;
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::StanzaError;
 
-use super::owners::SharingTask;
+use super::owners::{LentOwners, SharingTask};
+use super::widening::effect_at;
 use crate::engine::rights::DeviceRequest;
 use crate::engine::session::Receipt;
 use crate::engine::{
@@ -33,6 +34,8 @@ pub(super) struct Wanting {
     asked: BTreeSet<Need>,
     /// The needs for which no copy exists. Those about accounts last only until the waiting requests are evaluated.
     void: BTreeSet<Need>,
+    /// The loans that have arrived, until the waiting requests are evaluated.
+    pub(super) lent: BTreeMap<Need, LentOwners>,
     waiting: VecDeque<Waiting>,
 }
 
@@ -76,6 +79,20 @@ impl Wanting {
             self.void.remove(&need);
         } else if !self.waiting.is_empty() {
             self.void.insert(need);
+        }
+    }
+
+    /// Notes that no loan of an account's things will come.
+    pub(super) fn forget_loans(&mut self, account: &str) {
+        self.asked
+            .retain(|need| !matches!(need, Need::Loan(of, _) if of == account));
+    }
+
+    /// Notes that a loan has arrived.
+    pub(super) fn take_loan(&mut self, transaction: &mut Transaction, need: Need, lent: LentOwners) {
+        if self.asked.remove(&need) && !self.waiting.is_empty() {
+            self.lent.insert(need, lent);
+            self.wake(transaction);
         }
     }
 
@@ -173,25 +190,32 @@ impl Engine {
 
     /// A row that cannot be read leaves no need open: the decision then gives no right.
     fn is_open(&self, need: &Need, rows: &dyn Rows) -> bool {
-        let (Need::Thing(address) | Need::Account(address) | Need::ThingsOf(address)) = need;
+        let (Need::Thing(address)
+        | Need::Account(address)
+        | Need::ThingsOf(address)
+        | Need::Followed(address)
+        | Need::Loan(address, _)) = need;
         if !self.may_lack_copies() || !self.has_own_shard(address) || self.sharing.wanting.void.contains(need) {
             return false;
         }
         let is_home = self.config.shard_of(address) == self.id;
         let is_narrow = || {
             let row = read_row::<WideRow>(rows, &Kept::Wide.key(self.own_slot(), address));
-            row.is_ok_and(|row| !row.is_some_and(|row| row.is_complete))
+            let is_enough = |row: WideRow| row.is_complete || (row.is_followed && !matches!(need, Need::Account(_)));
+            row.is_ok_and(|row| !row.is_some_and(is_enough))
         };
         let exists = || BareJid::parse(address).is_ok_and(|it| matches!(Self::account_in(rows, &it), Ok(Some(_))));
         match need {
             Need::Thing(_) => !is_home && matches!(rows.row(&Kept::Copy.key(self.own_slot(), address)), Ok(None)),
             Need::Account(_) => is_narrow() && (!is_home || exists()),
-            Need::ThingsOf(_) => !is_home && is_narrow(),
+            Need::ThingsOf(_) | Need::Followed(_) => !is_home && is_narrow(),
+            Need::Loan(..) => !is_home && is_narrow() && !self.sharing.wanting.lent.contains_key(need),
         }
     }
 
     fn ask_for(&mut self, needs: &BTreeSet<Need>, io: &mut Io<'_>) {
         let (mut transaction, mut things) = (Transaction::of_shard(), BTreeMap::<_, Vec<_>>::new());
+        let mut followed = Vec::new();
         for need in needs {
             if !self.is_open(need, &self.rows(io)) || !self.sharing.wanting.asked.insert(need.clone()) {
                 continue;
@@ -203,6 +227,14 @@ impl Engine {
                     .push(thing.clone()),
                 Need::Account(account) => self.tell_home(&mut transaction, account, WideningStep::Want, io),
                 Need::ThingsOf(account) => self.tell_home(&mut transaction, account, WideningStep::WantIfNamed, io),
+                Need::Followed(account) => followed.push(account),
+                Need::Loan(account, ticket) => {
+                    let (home, effect) = (
+                        self.config.shard_of(account),
+                        effect_at(account, WideningStep::Lend, ticket.clone()),
+                    );
+                    self.enqueue_effect(&mut transaction, home, effect.into(), io);
+                }
             }
         }
         // One thing for each shard fits into a batch.
@@ -218,6 +250,9 @@ impl Engine {
         }
         if !transaction.writes.is_empty() {
             self.finish(transaction, io);
+        }
+        for account in followed {
+            self.begin_following(account, io);
         }
     }
 
@@ -252,6 +287,7 @@ impl<H: Hooks> Router<'_, H> {
                 Waiter::Effect(effects) => engine.defer(effects.0),
             }
         }
+        self.engine.sharing.wanting.lent.clear();
         let void = &mut self.engine.sharing.wanting.void;
         let is_full = void.len() > VOID_MAX;
         void.retain(|need| !is_full && matches!(need, Need::Thing(_)));

@@ -1,6 +1,6 @@
 //! Widening: all shards get the things that name an account, because its rights are asked outside of its own shard.
 //!
-//! That holds for a fleet, for an account that grants topics or lists nodes, and for the reader of an aggregator. The account's
+//! That holds for a fleet, for an account that grants topics, and for one with many things that lists nodes. The account's
 //! shard leads the [steps](Step). It has a row until they are complete, so a new leader begins them again.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +13,7 @@ use prost::Message as _;
 use super::owners::{ANNOUNCED_BYTES_MAX, SharingTask};
 use crate::engine::{Engine, Io, Transaction};
 use crate::link::ShardId;
-use crate::policy::{Kept, Need, OwnersEffect, WideRow, Widening, WideningStep as Step};
+use crate::policy::{Kept, Need, OwnersEffect, ThingAccess, WideRow, Widening, WideningStep as Step};
 
 /// Accounts that one shard widens at a time. The others wait in their rows.
 const LED_MAX: usize = 64;
@@ -69,25 +69,40 @@ impl Engine {
         transaction: &mut Transaction,
         from: ShardId,
         widening: &Widening,
+        whole: &OwnersEffect,
         io: &mut Io<'_>,
     ) {
         let (account, slot) = (&*widening.account, self.own_slot());
         let (key, row) = (Kept::Wide.key(slot, account), self.wide_row(account, io));
-        let is_unnamed = |engine: &Self| matches!(engine.rows(io).row(&Kept::Named.key(slot, account)), Ok(None));
+        let is_unnamed =
+            |engine: &Self, io: &Io<'_>| matches!(engine.rows(io).row(&Kept::Named.key(slot, account)), Ok(None));
         match widening.step() {
+            Step::Follow => self.answer_follower(transaction, from, widening, io),
+            Step::Slice => {
+                self.copy_owners(transaction, whole, io);
+                self.slice_followed(transaction, from, widening, io);
+            }
+            Step::Lend if self.lend(transaction, from, widening, io) => {}
+            Step::Lent => self.loan_arrives(transaction, widening, whole),
             // The asker is about to hear of it.
-            Step::Want | Step::WantIfNamed if row.is_some_and(|row| row.is_complete) => {}
-            Step::Want | Step::WantIfNamed if !self.is_own_account(account, io) => {
+            Step::Want | Step::WantIfNamed | Step::Lend if row.is_some_and(|row| row.is_complete) => {}
+            Step::Want | Step::WantIfNamed | Step::Lend if !self.is_own_account(account, io) => {
                 self.enqueue_effect(transaction, from, effect(account, Step::Missing).into(), io);
             }
-            Step::WantIfNamed if is_unnamed(self) => {
+            Step::WantIfNamed if is_unnamed(self, io) => {
                 self.enqueue_effect(transaction, from, effect(account, Step::Unnamed).into(), io);
             }
-            Step::Want | Step::WantIfNamed => {
+            Step::Want | Step::WantIfNamed | Step::Lend => {
                 transaction.put_bytes(Kept::Widening.key(slot, account), Value::new());
                 self.begin_widening(transaction, account, io);
             }
-            Step::Missing => self.settle_account(transaction, account, true),
+            Step::Missing => {
+                // A follower has written its row for nothing.
+                if self.sharing.following.contains_key(account) && whole.is_answer {
+                    transaction.delete(key);
+                }
+                self.settle_account(transaction, account, true);
+            }
             Step::Unnamed => {
                 self.sharing.wanting.settle(Need::ThingsOf(account.to_owned()), true);
                 self.sharing.wanting.wake(transaction);
@@ -99,7 +114,13 @@ impl Engine {
             // Without a row, the account has been removed.
             Step::Complete if row.is_none() => {}
             Step::Complete => {
-                transaction.put(key, &WideRow { is_complete: true });
+                transaction.put(
+                    key,
+                    &WideRow {
+                        is_complete: true,
+                        is_followed: false,
+                    },
+                );
                 self.settle_account(transaction, account, false);
             }
         }
@@ -221,12 +242,15 @@ impl Engine {
         }
     }
 
-    /// Announces the things that name an account again, from a place in the index of things on.
-    fn resend_slice(&mut self, transaction: &mut Transaction, account: &str, from: &[u8], io: &mut Io<'_>) {
+    /// A slice of the things that name an account, and where the next one begins. `None`: the rows cannot be read.
+    pub(super) fn slice_naming(
+        &self,
+        account: &str,
+        from: &[u8],
+        io: &Io<'_>,
+    ) -> Option<(Vec<ThingAccess>, Option<Key>)> {
         let found = (self.services.things_naming)(&self.rows(io), self.own_slot(), account, from, SLICE + 1);
-        let Ok(entries) = found else {
-            return self.stop_resending(account);
-        };
+        let entries = found.ok()?;
         let is_here = from.is_empty() && self.config.shard_of(account) == self.id;
         let mut things = Vec::from_iter(is_here.then(|| self.announced(account, io)));
         let room = ANNOUNCED_BYTES_MAX / usize::from(self.config.map.shards()) / 2;
@@ -242,6 +266,14 @@ impl Engine {
         }
         things.retain(|access| !access.owner.is_empty());
         things.dedup();
+        Some((things, next))
+    }
+
+    /// Announces the things that name an account again, from a place in the index of things on.
+    fn resend_slice(&mut self, transaction: &mut Transaction, account: &str, from: &[u8], io: &mut Io<'_>) {
+        let Some((things, next)) = self.slice_naming(account, from, io) else {
+            return self.stop_resending(account);
+        };
         if things.is_empty() && next.is_none() {
             self.stop_resending(account);
             return self.tell_home(transaction, account, Step::Resent, io);
@@ -262,25 +294,32 @@ impl Engine {
     }
 
     fn settle_account(&mut self, transaction: &mut Transaction, account: &str, is_void: bool) {
-        for need in [Need::Account, Need::ThingsOf] {
+        self.sharing.following.remove(account);
+        self.sharing.wanting.forget_loans(account);
+        for need in [Need::Account, Need::ThingsOf, Need::Followed] {
             self.sharing.wanting.settle(need(account.to_owned()), is_void);
         }
         self.sharing.wanting.wake(transaction);
     }
 
-    fn is_own_account(&self, account: &str, io: &Io<'_>) -> bool {
+    pub(super) fn is_own_account(&self, account: &str, io: &Io<'_>) -> bool {
         self.config.shard_of(account) == self.id && BareJid::parse(account).is_ok_and(|it| self.account_exists(&it, io))
     }
 
-    fn wide_row(&self, account: &str, io: &Io<'_>) -> Option<WideRow> {
+    pub(super) fn wide_row(&self, account: &str, io: &Io<'_>) -> Option<WideRow> {
         self.row_or_log(&Kept::Wide.key(self.own_slot(), account), io)
     }
 }
 
 fn effect(account: &str, step: Step) -> OwnersEffect {
+    effect_at(account, step, Key::new())
+}
+
+/// The effect of a step that has a [place](Widening::place).
+pub(super) fn effect_at(account: &str, step: Step, place: Key) -> OwnersEffect {
     let (account, step) = (account.to_owned(), step.into());
     OwnersEffect {
-        widening: Some(Widening { account, step }),
+        widening: Some(Widening { account, step, place }),
         ..OwnersEffect::default()
     }
 }

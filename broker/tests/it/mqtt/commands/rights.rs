@@ -185,5 +185,7 @@ fn a_command_may_use_the_topic_of_another_thing_that_its_sender_owns() {
     };
     send(&mut world, to("do/eve"));
     assert_eq!(world.got(bob), ["do/eve ann"]);
+    // The shards of Eve, of Ann and of Bob.
+    assert!(crate::mqtt::owner_copies::keepers(&world, "eve").len() <= 3);
     has(&try_send(&mut world, to("do/fay")).unwrap_err(), "do not allow");
 }
