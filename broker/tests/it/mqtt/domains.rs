@@ -509,10 +509,12 @@ fn a_removed_domain_leaves_no_row_about_the_owners_of_its_things() {
         let iq = format!("<iq type='set' id='1' to='things.{ACME}'>{payload}</iq>");
         assert_in(&world.sent_by(account, &iq), "type='result'");
     }
-    // A list makes the owner wide: each shard has the domain, the copy, and two rows of the owner.
+    world.set_level(heronry_broker::levels::LENT_OWNERS - 1);
+    // A list makes the owner wide at this level: each shard has the domain, the copy, and two rows of the owner.
     let list = "<query xmlns='http://jabber.org/protocol/disco#items'/>";
     world.sent_by(ZED, &format!("<iq type='get' id='1' to='pubsub.{ACME}'>{list}</iq>"));
     assert_eq!(world.rows_in(Table::ThingAccessCopy), 4 * world.disks().count());
+    world.set_level(heronry_broker::levels::HIGHEST);
 
     world.change_domain(DomainChange::to(ACME, DomainState::Removing));
     [ROOT, YVE, ZED]

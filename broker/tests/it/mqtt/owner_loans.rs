@@ -1,17 +1,18 @@
 //! Lists and aggregators decide about an account's things in other shards, without a copy in every shard. The parties are
 //! those of [`super::owners`].
 
-use super::owner_copies::{LIST, far_topics, household, keepers};
+use super::owner_copies::{LIST, adds, aggregate, far_topics, fill_slice, household, keepers, kill};
 use super::owner_copies::{rows_added, shard_of, with_shards};
 use super::owners::{DONE, POLICY, claim, remove_account, request, rule, sell};
 use super::rules::apply;
 use super::rules_in_xmpp::{creation, iq};
 use super::xmpp::assert_has;
 use super::*;
+use crate::operations::restored;
 use heronry_broker::levels;
 use heronry_broker::testkit::Fault;
 
-fn connected(shards: u16, users: &[&str]) -> World {
+pub(super) fn connected(shards: u16, users: &[&str]) -> World {
     let mut world = with_shards(shards, users);
     let connects = String::from_iter(users.iter().map(|user| format!("{user}/desk connects\n")));
     conversation::play(&Conversation::read(&connects).unwrap(), &mut world).unwrap();
@@ -99,5 +100,27 @@ fn an_aggregator_reads_the_things_that_its_account_had_before_also_when_leaders_
         world.sets("ann", &creation(&sum, &total));
         assert!(keepers(&world, "eve").contains(&at_sum.into()), "{victim} {steps}");
         assert!(keepers(&world, "eve").len() <= 3);
+    }
+}
+
+#[test]
+fn a_follower_of_several_slices_outlasts_a_failover_a_split_and_a_restore_but_not_its_account() {
+    let mut world = household(levels::HIGHEST);
+    fill_slice(&mut world);
+    claim(&mut world, "ann", "eve");
+    let nodes = aggregate(&mut world);
+    let node = format!("pubsub.example.org/{}", nodes[0]);
+    let at_sum = world.shard_config().shard_of(&node).0.into();
+    kill(&mut world, at_sum, true);
+    adds(&mut world, &nodes, 3, 3);
+    let mut restored = with_desks(restored::restore_into(with_shards(10, &[]), &restored::rows(&world)));
+    world.split(32);
+    world.get_over_split();
+    for world in [&mut world, &mut restored] {
+        (0..4).for_each(|_| world.sleep(1));
+        adds(world, &nodes, 5, 8);
+        remove_account(world, "ann");
+        (0..4).for_each(|_| world.sleep(1));
+        assert_eq!(keepers(world, "ann").len(), 0);
     }
 }

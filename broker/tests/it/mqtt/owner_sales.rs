@@ -1,9 +1,10 @@
 //! What a sale costs, and how shards without a copy of the owner hide the seller's values. The parties are those of
 //! [`super::owners`].
 
-use super::owner_copies::{far_topics, household, items, keepers, kill, rows_added, shard_of, with_shards};
+use super::owner_copies::{far_topics, household, items, keepers, kill, rows_added, shard_of};
+use super::owner_loans::connected;
 use super::owners::{DONE, POLICY, claim, disown, request, rule, sell};
-use super::rules::apply;
+use super::rules::{apply, give_role};
 use super::rules_in_xmpp::creation;
 use super::*;
 use heronry_broker::levels;
@@ -13,17 +14,19 @@ fn shard_of_topic(world: &World, topic: &str) -> usize {
     world.shard_config().shard_of(&node).0.into()
 }
 
+/// The buyer is in another shard than Bob.
+fn seller_and_buyer(world: &World) -> [&'static str; 2] {
+    match shard_of(world, "dan") == shard_of(world, "bob") {
+        true => ["dan", "ann"],
+        false => ["ann", "dan"],
+    }
+}
+
 #[test]
 fn a_resold_device_has_as_many_rows_at_64_shards_as_at_4() {
     let [few, many] = [4, 64].map(|shards| {
-        let mut world = with_shards(shards, &["ann", "bob", "dan"]);
-        let connects = Conversation::read("ann/desk connects\nbob/desk connects\ndan/desk connects\n").unwrap();
-        conversation::play(&connects, &mut world).unwrap();
-        apply(&mut world, POLICY);
-        let [seller, buyer] = match shard_of(&world, "dan") == shard_of(&world, "bob") {
-            true => ["dan", "ann"],
-            false => ["ann", "dan"],
-        };
+        let mut world = connected(shards, &["ann", "bob", "dan"]);
+        let [seller, buyer] = seller_and_buyer(&world);
         let lamp = world.client("bob/c");
         let added = rows_added(&mut world, |world| {
             claim(world, seller, "bob");
@@ -36,6 +39,34 @@ fn a_resold_device_has_as_many_rows_at_64_shards_as_at_4() {
         let buyer = world.subscriber(&format!("{buyer}/c"), "d/+/+", 1);
         assert_eq!(world.got(buyer), ["d/bob/new sold"]);
         assert_eq!(keepers(&world, "bob").len(), 2);
+        added
+    });
+    assert_eq!(few, many);
+}
+
+#[test]
+fn a_fleet_and_a_role_that_read_by_the_policy_add_no_row_to_a_resold_device() {
+    let [few, many] = [4, 64].map(|shards| {
+        let mut world = connected(shards, &["ann", "bob", "cy", "dan", "fay"]);
+        apply(
+            &mut world,
+            &format!("{POLICY}\nallow subscribe who=role:service topics=d/#"),
+        );
+        give_role(&mut world, "cy", "service");
+        let names = (0..12).map(|id| format!("fay/{id}")).chain(["cy/c".to_owned()]);
+        let readers = Vec::from_iter(names.map(|name| world.subscriber(&name, "d/+/state", 1)));
+        assert!(world.rows_in(Table::MqttMember) > 0);
+        let (pump, [seller, buyer]) = (world.client("bob/c"), seller_and_buyer(&world));
+        let added = rows_added(&mut world, |world| {
+            claim(world, seller, "bob");
+            world.sleep(1);
+            disown(world, seller);
+            claim(world, buyer, "bob");
+        });
+        world.publish(pump, message("d/bob/state", "on", 1));
+        for reader in readers {
+            assert_eq!(world.got(reader), ["d/bob/state on"]);
+        }
         added
     });
     assert_eq!(few, many);

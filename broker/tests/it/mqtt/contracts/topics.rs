@@ -101,6 +101,17 @@ fn a_grant_is_never_more_than_its_grantor_has_and_no_denial_yields() {
 }
 
 #[test]
+fn a_grant_gives_the_retained_values_that_its_grantor_reads_without_being_an_owner() {
+    let (mut world, parties) = with_rules();
+    apply(&mut world, &format!("{POLICY}\nallow subscribe who=ann topics=d/eve/#"));
+    world.agree(&parties, of_topics("d/eve/#"));
+    let other = world.client("eve/c");
+    world.publish(other, retained("d/eve/position", "1"));
+    let office = world.subscriber("cy/c", "d/eve/+", 1);
+    assert_eq!(world.got(office), ["d/eve/position 1"]);
+}
+
+#[test]
 fn a_stream_gives_the_records_of_the_granted_topics() {
     let (mut world, parties) = with_rules();
     world.put_stream(stream("rides", "d/#"));
