@@ -117,8 +117,14 @@ macro_rules! services {
                 unreachable!("{of:?} is the collector of a service that is not in the list");
             }
 
-            fn take_stanza(&mut self, transaction: &mut Transaction, stanza: &Arc<Stanza>, io: &mut Io<'_>) -> bool {
-                $(self.services.$module(self.engine).take_stanza(transaction, stanza, io))||*
+            fn take_stanza(
+                &mut self,
+                transaction: &mut Transaction,
+                to: &Awake<Jid>,
+                stanza: &Arc<Stanza>,
+                io: &mut Io<'_>,
+            ) -> bool {
+                $(self.services.$module(self.engine).take_stanza(transaction, to, stanza, io))||*
             }
 
             fn effect_in_row(&mut self, row: &Value, io: &Io<'_>) -> Option<Durable> {

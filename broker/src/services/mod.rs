@@ -16,12 +16,12 @@ use heronry_broker_engine::engine::hooks::{ClientIndex, Clients, Nodes, Streams}
 use heronry_broker_engine::engine::rights::{Denial, Explained};
 use heronry_broker_engine::engine::session::Receipt;
 use heronry_broker_engine::engine::{
-    Config, Departure, Engine, Hooks, Io, Log, Next, NotRestored, Service, SessionIndex, Transaction,
+    Awake, Config, Departure, Engine, Hooks, Io, Log, Next, NotRestored, Service, SessionIndex, Transaction,
 };
 use heronry_broker_engine::engine::{ServiceCollector, ServiceFunctions, ServiceTask};
 use heronry_broker_engine::link::{Durable, Forward, ShardId};
 use heronry_rows::{Key, Value};
-use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 

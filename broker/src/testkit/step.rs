@@ -46,7 +46,6 @@ pub(super) fn take(
     step(shard, &mut counted);
     shard.flush(&mut counted);
     if is_checked {
-        shard.engine.check_look_ups(io);
         end_check(shard, rows.read(), io.out);
     }
     rows.read()

@@ -322,21 +322,20 @@ impl Service for TrustService<'_> {
 
     /// That is a late answer of a provider. One for a provider is from another of this broker, or an error for what could
     /// not reach a partner.
-    fn take_stanza(&mut self, transaction: &mut Transaction, stanza: &Arc<Stanza>, io: &mut Io<'_>) -> bool {
+    fn take_stanza(
+        &mut self,
+        transaction: &mut Transaction,
+        to: &Awake<Jid>,
+        stanza: &Arc<Stanza>,
+        io: &mut Io<'_>,
+    ) -> bool {
         let is_provider =
             |address: &Option<Jid>| address.as_ref().is_some_and(|it| Self::has(self.engine.config(), it));
         if !is_provider(&stanza.to) {
-            let Some(to) = stanza
-                .to
-                .as_ref()
-                .filter(|_| stanza.kind.is_iq() && is_provider(&stanza.from))
-            else {
+            if !(stanza.kind.is_iq() && is_provider(&stanza.from)) {
                 return false;
-            };
-            if let Some(session) = to
-                .resource()
-                .and_then(|it| self.engine.sessions().of_resource(Awake::admitted(to.bare_str()), it))
-            {
+            }
+            if let Some(session) = self.engine.sessions().addressed(to.by_ref()) {
                 self.engine
                     .enqueue_durably(transaction, session, Arc::clone(stanza), io);
             }

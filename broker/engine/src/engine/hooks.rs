@@ -11,7 +11,7 @@ use super::lifecycle::endings::Ending;
 use super::session::Receipt;
 use super::{Config, ShardMap};
 use super::{Engine, Findings, Inspect, Io, Log, Loss, Service, SessionIndex, SessionInfo, Subscription, Transaction};
-use crate::engine::{ServiceCollector, ServiceTask};
+use crate::engine::{Awake, ServiceCollector, ServiceTask};
 use crate::feature::Consequence;
 use crate::feature::Context;
 use crate::identity::{Identity, SessionIdentity};
@@ -185,7 +185,7 @@ pub trait Nodes: Service {
     fn list_retained(&mut self, ticket: u64, domain: &str, page: streams::RetainedPage, io: &mut Io<'_>);
 
     /// A message of a service could not be delivered to this address.
-    fn not_delivered(&mut self, transaction: &mut Transaction, to: &Jid, stanza: &Stanza, io: &mut Io<'_>);
+    fn not_delivered(&mut self, transaction: &mut Transaction, to: &Awake<Jid>, stanza: &Stanza, io: &mut Io<'_>);
 
     /// Takes a request for last items, a relation query or its reply from a shard, which may be this one.
     fn peer_message(&mut self, from: ShardId, message: ToPeer, io: &mut Io<'_>);

@@ -124,7 +124,7 @@ pub(crate) use session::table::Sessions;
 pub use shards::gathering::{Collector, Gathering, Next};
 pub use shards::peers::Pressure;
 pub use shared::roles::OtherSessions;
-pub use terms::proofs::{AllAwake, Awake};
+pub use terms::proofs::{Address, AllAwake, Awake};
 
 #[derive(Debug)]
 enum Role {

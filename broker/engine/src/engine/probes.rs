@@ -4,12 +4,12 @@ use std::cell::RefCell;
 
 use hashbrown::HashSet;
 
-use super::{Engine, Io, SessionIndex};
+use super::{Engine, SessionIndex};
 use crate::link::UnderWay;
 
-/// Sessions that have been looked up, and accounts for which none was found.
+/// Sessions that have been looked up.
 #[derive(Debug, Default)]
-pub(super) struct Touched(RefCell<HashSet<SessionIndex>>, RefCell<HashSet<String>>);
+pub(super) struct Touched(RefCell<HashSet<SessionIndex>>);
 
 impl Touched {
     // Out of line: the instructions of a message are counted with the test kit compiled in.
@@ -18,34 +18,12 @@ impl Touched {
     pub(super) fn note(&self, index: SessionIndex) {
         self.0.borrow_mut().insert(index);
     }
-
-    #[cold]
-    #[inline(never)]
-    pub(super) fn note_missed(&self, account: &str) {
-        self.1.borrow_mut().insert(account.to_owned());
-    }
 }
 
 impl Engine {
     /// Begins to count the sessions that are looked up.
     pub fn count_touched(&mut self) {
         self.sessions.touched = Some(Box::default());
-    }
-
-    /// Checks that this step has not taken an account for one without sessions, which is about to get them.
-    pub(super) fn check_not_missed(&self, account: &str) {
-        let is_missed = (self.sessions.touched.as_ref()).is_some_and(|it| it.1.borrow().contains(account));
-        assert!(!is_missed, "the sessions of {account} were looked up while it slept");
-    }
-
-    /// The same for all accounts that still sleep, at the end of a step.
-    pub fn check_look_ups(&self, io: &Io<'_>) {
-        let touched = self.sessions.touched.as_ref().filter(|_| self.takeover.is_some());
-        for account in touched.map(|it| it.1.borrow().clone()).unwrap_or_default() {
-            if self.has_sleeping_sessions(&account, io) {
-                self.check_not_missed(&account);
-            }
-        }
     }
 
     /// Holds the background pass of a takeover back, or lets it go on with the next step.

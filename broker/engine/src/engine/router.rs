@@ -20,13 +20,14 @@ use super::shards::gathering::Gatherings;
 use super::shards::revocations::Revocations;
 use super::terms::lost::Resumption;
 use super::terms::waiting::Work;
-use super::{BatchNo, Effect, Engine, Event, Hooks, Io, Output, Role, Service, Sessions, split, streams};
+use super::{Awake, BatchNo, Effect, Engine, Event, Hooks, Io, Output, Role, Service, Sessions, split, streams};
 use crate::actors::{Activation, Answer, Entity, Reply};
 use crate::component::Components;
 use crate::engine::{ServiceCollector, ServiceTask};
 use crate::link::{EdgeId, Finding, Forward, ShardId, Term, ToEdge, ToPeer, ToReplica, ToShard};
 use crate::rows::Deadlines;
 use heronry_rows::RowsError;
+use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::xep::sm::Enable;
 
 /// Takes the inputs from edges, other shards, the store and the clock, and performs effects.
@@ -117,52 +118,7 @@ impl<H: Hooks> Router<'_, H> {
             ToShard::Admit { conn, admission } => self.registrar().admit(edge, conn, &admission, io),
             ToShard::Redeem { conn, request } => self.registrar().key_requested(edge, conn, &request, io),
             ToShard::Register { conn, account, keys } => self.registrar().register(edge, conn, &account, &keys, io),
-            ToShard::Bind {
-                conn,
-                account,
-                resource,
-                version,
-                own,
-                enable,
-                carbons,
-                grant,
-                remote,
-            } => {
-                let wanted = Wanted {
-                    resource: resource.as_deref(),
-                    own,
-                    enable,
-                    carbons,
-                    grant: grant.as_deref(),
-                    remote: remote.as_deref(),
-                };
-                self.end_before_login(&account, io);
-                self.engine.spare(edge, conn);
-                self.bind(edge, conn, &account, version, &wanted, io);
-            }
-            ToShard::Resume {
-                conn,
-                account,
-                version,
-                previd,
-                h,
-                grant,
-                remote,
-            } => {
-                self.end_before_login(&account, io);
-                self.engine.spare(edge, conn);
-                let resumption = Resumption {
-                    edge,
-                    conn,
-                    account,
-                    version,
-                    previd,
-                    h,
-                    grant,
-                    remote,
-                };
-                self.resume_when_settled(resumption, io);
-            }
+            login @ (ToShard::Bind { .. } | ToShard::Resume { .. }) => self.log_in(edge, login, io),
             ToShard::Enable {
                 conn,
                 session,
@@ -247,6 +203,67 @@ impl<H: Hooks> Router<'_, H> {
         }
     }
 
+    /// Binds or resumes a session, once its account is awake.
+    #[inline(never)]
+    fn log_in(&mut self, edge: EdgeId, login: ToShard, io: &mut Io<'_>) {
+        let (conn, name) = match &login {
+            ToShard::Bind { conn, account, .. } => (*conn, BareJid::clone(account)),
+            ToShard::Resume { conn, account, .. } => (*conn, BareJid::clone(account)),
+            _ => return,
+        };
+        let Some(account) = self.engine.woken(&name, io).map(Awake::cloned) else {
+            return self.engine.wait_for(name.as_str(), Work::Edge(edge, Box::new(login)));
+        };
+        if self.engine.takeover.is_some() {
+            self.engine.claim_edge(edge, io);
+        }
+        self.end_before_login(&account, io);
+        self.engine.spare(edge, conn);
+        match login {
+            ToShard::Bind {
+                resource,
+                version,
+                own,
+                enable,
+                carbons,
+                grant,
+                remote,
+                ..
+            } => {
+                let wanted = Wanted {
+                    resource: resource.as_deref(),
+                    own,
+                    enable,
+                    carbons,
+                    grant: grant.as_deref(),
+                    remote: remote.as_deref(),
+                };
+                self.bind(edge, conn, &account, version, &wanted, io);
+            }
+            ToShard::Resume {
+                version,
+                previd,
+                h,
+                grant,
+                remote,
+                ..
+            } => {
+                let resumption = Resumption {
+                    edge,
+                    conn,
+                    account,
+                    version,
+                    previd,
+                    h,
+                    grant,
+                    remote,
+                };
+                self.resume_when_settled(resumption, io);
+            }
+            _ => {}
+        }
+    }
+
     /// See `Shard::peer_leads`.
     pub fn peer_leads(&mut self, peer: ShardId, term: Term, io: &mut Io<'_>) {
         if !self.engine.peers.admits(peer, term) {
@@ -311,9 +328,9 @@ impl<H: Hooks> Router<'_, H> {
     /// Takes a stanza from a shard, which may be this one.
     #[inline]
     pub(super) fn forward_arrives(&mut self, from: ShardId, forward: Forward, io: &mut Io<'_>) {
-        match self.engine.takeover {
-            None => self.forwarded(from, forward, io),
-            Some(_) => self.admit_from_shard(from, Work::Forward(from, Box::new(forward)), io),
+        match self.engine.taken_over() {
+            Some(all) => self.forwarded(from, forward.stanza.to.clone().map(|to| all.of(to)), forward, io),
+            None => self.admit_from_shard(from, Work::Forward(from, Box::new(forward)), io),
         }
     }
 

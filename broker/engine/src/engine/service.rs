@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::rights::{Denial, DeviceRequest, Explained};
 use super::session::Receipt;
-use super::{Config, Io, Next, NotRestored, SessionIndex, Transaction};
+use super::{Awake, Config, Io, Next, NotRestored, SessionIndex, Transaction};
 use crate::actors::{Answer, Entity};
 use crate::browse::Browse;
 use crate::config::Subdomain;
@@ -99,7 +99,7 @@ pub trait Service {
     }
 
     /// Takes a stanza that has arrived as a durable effect, and returns whether it was for the service.
-    fn take_stanza(&mut self, _: &mut Transaction, _: &Arc<Stanza>, _: &mut Io<'_>) -> bool {
+    fn take_stanza(&mut self, _: &mut Transaction, _to: &Awake<Jid>, _: &Arc<Stanza>, _: &mut Io<'_>) -> bool {
         false
     }
 

@@ -27,7 +27,7 @@ use heronry_xmpp::stanza::{Stanza, StanzaError};
 use heronry_xmpp::xep::muc::NS_USER;
 
 /// A client's address, with its session unless stanzas are routed to it.
-type Destination = (Jid, Option<SessionId>);
+type Destination<A = Awake<Jid>> = (A, Option<SessionId>);
 
 impl RoomService<'_> {
     /// Does a step for the listeners from a key on. Returns the key at which it continues, unless it is done.
@@ -47,18 +47,18 @@ impl RoomService<'_> {
             .iter()
             .filter(|client| !is_shared || client.shard(config) == self.engine.id());
         let own = Vec::from_iter(own);
-        let mut clients: Vec<Destination> = own
+        let clients = own
             .iter()
             .filter_map(|client| Some((Jid::parse(&client.jid).ok()?, client.session())))
             .collect();
-        if !self.are_awake(&clients, io) {
+        let Some(mut clients) = self.woken(clients, io) else {
             return Some(from);
-        }
+        };
         match step.action.as_ref()? {
             Action::Listen(seat) => own.iter().for_each(|client| self.listen(room, client, seat, io)),
             Action::Unlisten(()) => clients.iter().for_each(|(jid, _)| self.unlisten(room, jid, io)),
             Action::Send(stanza) => {
-                clients.sort_unstable();
+                clients.sort_unstable_by(|one, other| (&*one.0, one.1).cmp(&(&*other.0, other.1)));
                 self.fan_out(stamp, &unaddressed(stanza.clone())?, clients, io);
             }
             Action::Broadcast(broadcast) => return self.broadcast((room, stamp), broadcast, &clients, from, io),
@@ -77,16 +77,16 @@ impl RoomService<'_> {
         io: &mut Io<'_>,
     ) -> Option<Key> {
         let destination = |jid: &Jid, session: Option<SessionId>, seat: &Seat| {
-            let is_for_it = broadcast.audience().includes(seat) && except.iter().all(|(other, _)| other != jid);
+            let is_for_it = broadcast.audience().includes(seat) && except.iter().all(|(other, _)| **other != *jid);
             is_for_it.then(|| (jid.clone(), session))
         };
         let limit = self.engine.config().limits.pubsub.follower_rows.max(1);
         if self.rooms.listeners.count(room) <= limit {
             let listeners = self.rooms.listeners.starting_at(room, &from);
             let audience = Vec::from_iter(listeners.filter_map(|(jid, it)| destination(jid, it.session, &it.seat)));
-            if !self.are_awake(&audience, io) {
+            let Some(audience) = self.woken(audience, io) else {
                 return Some(from);
-            }
+            };
             if !audience.is_empty() {
                 self.fan_out(stamp, &unaddressed(broadcast.stanza.clone())?, audience, io);
             }
@@ -112,22 +112,22 @@ impl RoomService<'_> {
             Member::Subscriber(..) | Member::Client(..) => None,
         });
         let audience = Vec::from_iter(audience);
-        if !self.are_awake(&audience, io) {
+        let Some(audience) = self.woken(audience, io) else {
             return Some(from);
-        }
+        };
         self.fan_out(stamp, &rendering?.stanza, audience, io);
         slice.next.clone()
     }
 
-    /// Wakes the accounts of these clients together. Returns whether all are awake; otherwise the delivery pauses until then.
-    fn are_awake(&mut self, clients: &[Destination], io: &Io<'_>) -> bool {
-        let accounts = clients.iter().map(|(jid, _)| jid.bare_str());
-        let Some(account) = self.engine.wake_accounts(accounts, io) else {
-            return true;
+    /// Wakes the accounts of these clients together. Unless all are awake, the delivery pauses until then.
+    fn woken(&mut self, clients: Vec<Destination<Jid>>, io: &Io<'_>) -> Option<Vec<Destination>> {
+        let asleep = match self.engine.woken_all(clients.into_iter(), io) {
+            Ok(woken) => return Some(woken.collect()),
+            Err(asleep) => asleep,
         };
-        self.engine.when_awake(account, RoomTask::Awake);
+        self.engine.when_awake(asleep.bare_str(), RoomTask::Awake);
         self.rooms.incoming.is_paused = true;
-        false
+        None
     }
 
     /// The slice of listeners that a room's actor lacks, which it is told.
@@ -157,14 +157,14 @@ impl RoomService<'_> {
     fn close_next(&mut self, room: &BareJid, stamp: u64, close: &Close, io: &mut Io<'_>) -> Option<Jid> {
         let (jid, listener) = self.rooms.listeners.starting_at(room, &[]).next()?;
         let (jid, session, from) = (jid.clone(), listener.session, room.with_resource(&listener.seat.nick));
-        if !self.are_awake(&[(jid.clone(), session)], io) {
+        let Some(client) = self.woken(vec![(jid.clone(), session)], io) else {
             return Some(jid);
-        }
+        };
         if let (Ok(from), Some(presence)) = (from, unaddressed(close.presence.clone())) {
             let presence = presence
                 .with_appended(&occupant_id(&close.secret, jid.bare_str()))
                 .with_from(from);
-            self.fan_out(stamp, &Arc::new(presence), vec![(jid.clone(), session)], io);
+            self.fan_out(stamp, &Arc::new(presence), client, io);
         }
         self.unlisten(room, &jid, io);
         Some(jid)
@@ -209,7 +209,7 @@ impl RoomService<'_> {
             self.engine.defer(Effect::Edge(edge, ToEdge::Fanout(Box::new(fanout))));
         }
         for (jid, id) in clients {
-            let stanza = Arc::new(Stanza::clone(stanza).with_to(jid.clone()));
+            let stanza = Arc::new(Stanza::clone(stanza).with_to(&jid));
             let mut transaction = Transaction::of(&self.engine.config().entity_of(&jid));
             if let Some(index) = id.and_then(|id| self.engine.sessions().find(id)) {
                 self.engine
@@ -221,17 +221,18 @@ impl RoomService<'_> {
         }
     }
 
-    fn route_from_room(&mut self, transaction: &mut Transaction, to: &Jid, stanza: Arc<Stanza>, io: &mut Io<'_>) {
+    fn route_from_room(
+        &mut self,
+        transaction: &mut Transaction,
+        to: &Awake<Jid>,
+        stanza: Arc<Stanza>,
+        io: &mut Io<'_>,
+    ) {
         if self.engine.config().is_foreign(to) {
             return self.engine.send_foreign(transaction, Outgoing::durable(stanza), io);
         }
         let account = to.to_bare();
-        let exists = !self
-            .engine
-            .sessions()
-            .of_account(Awake::admitted(account.as_str()))
-            .is_empty()
-            || self.engine.account_exists(&account, io);
+        let exists = !self.engine.sessions().of_account(to).is_empty() || self.engine.account_exists(&account, io);
         // XEP-0191 §3.3: an account that blocks looks like none.
         let is_reachable = exists && !self.blocks_sender(to, &stanza, io);
         match &stanza.from {
@@ -266,13 +267,13 @@ impl RoomService<'_> {
     fn keep_private_message(
         &mut self,
         transaction: &mut Transaction,
-        account: &BareJid,
+        account: &Awake<BareJid>,
         message: &Stanza,
         io: &mut Io<'_>,
     ) {
         let message = Arc::new(message.clone().with_to(account));
         self.engine
-            .deliver_from_service::<AccountArchives>(transaction, &account.into(), &message, io);
+            .deliver_from_service::<AccountArchives>(transaction, &account.to_jid(), &message, io);
         let mut tables = transaction.writes.iter().map(|write| Table::of_key(write.key()));
         if !tables.any(|table| matches!(table, Some(Table::Queue | Table::Stored))) {
             let at = self.engine.stamp(io);
@@ -280,14 +281,8 @@ impl RoomService<'_> {
         }
     }
 
-    fn has_no_session(&self, client: &Jid) -> bool {
-        let is_unbound = |resource| {
-            self.engine
-                .sessions()
-                .of_resource(Awake::admitted(client.bare_str()), resource)
-                .is_none()
-        };
-        client.resource().is_some_and(is_unbound)
+    fn has_no_session(&self, client: &Awake<Jid>) -> bool {
+        !client.is_bare() && self.engine.sessions().addressed(client.by_ref()).is_none()
     }
 
     fn blocks_sender(&self, recipient: &Jid, stanza: &Stanza, io: &Io<'_>) -> bool {

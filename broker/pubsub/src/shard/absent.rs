@@ -28,7 +28,7 @@ impl PubsubService<'_> {
     pub(super) fn undeliverable(
         &mut self,
         transaction: &mut Transaction,
-        jid: &Jid,
+        jid: &Awake<Jid>,
         stanza: &Stanza,
         at: Timestamp,
         io: &mut Io<'_>,
@@ -39,7 +39,7 @@ impl PubsubService<'_> {
         };
         if !self.may_return(jid, io) || self.engine.blocks(&jid.to_bare(), service, io) {
             let address = NodeAddress::new(service.to_bare(), node);
-            self.report(transaction, address, 0, jid.clone(), "", Finding::Undeliverable, io);
+            self.report(transaction, address, 0, Jid::clone(jid), "", Finding::Undeliverable, io);
         } else if is_storable(stanza) {
             let revealed = Revealed::by(stanza, self.engine.config());
             if self.engine.may_deliver_to(jid, &revealed, io).is_ok() {
@@ -52,12 +52,12 @@ impl PubsubService<'_> {
     pub(super) fn store_notification(
         &mut self,
         transaction: &mut Transaction,
-        jid: &Jid,
+        jid: &Awake<Jid>,
         stanza: &Stanza,
         at: Timestamp,
         io: &mut Io<'_>,
     ) {
-        let (account, stanza) = (jid.to_bare(), stanza.clone().with_to(jid.clone()));
+        let (account, stanza) = (jid.to_bare(), stanza.clone().with_to(Jid::clone(jid)));
         if !self.engine.store(transaction, &account, &stanza, at, io) {
             self.engine.count_lost_stanza(&account, &stanza, io);
         }
@@ -65,13 +65,9 @@ impl PubsubService<'_> {
     }
 
     /// Whether an absent resource is expected back. Another session of its account is taken for its successor.
-    fn may_return(&self, jid: &Jid, io: &Io<'_>) -> bool {
+    fn may_return(&self, jid: &Awake<Jid>, io: &Io<'_>) -> bool {
         let account = jid.to_bare();
-        let is_offline = self
-            .engine
-            .sessions()
-            .of_account(Awake::admitted(account.as_str()))
-            .is_empty();
+        let is_offline = self.engine.sessions().of_account(jid).is_empty();
         (is_offline || io.elapsed < self.pubsub.awaits_resources_until) && self.engine.account_exists(&account, io)
     }
 }

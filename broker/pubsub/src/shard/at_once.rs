@@ -6,15 +6,17 @@
 //! cluster it is when the edges have confirmed it (`engine/durable/unconfirmed.rs`), and they recognize a repeat by its
 //! [`Serial`](heronry_broker_engine::link::Serial).
 
+use super::fanout::by_address;
 use super::notifying::count_notified;
 use crate::{PubsubService, subscribers_prefix};
 use heronry_broker_engine::actors::subscriber::Subscriber;
 use heronry_broker_engine::engine::account::delivery::Disposition;
 use heronry_broker_engine::engine::account::stored::is_storable;
 use heronry_broker_engine::engine::hooks::Notified;
-use heronry_broker_engine::engine::{Io, SessionIndex};
+use heronry_broker_engine::engine::{Awake, Io, SessionIndex};
 use heronry_broker_engine::levels;
 use heronry_broker_engine::link::pubsub::{Notify, PubsubEffect};
+use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::Kind;
 
 impl PubsubService<'_> {
@@ -39,20 +41,15 @@ impl PubsubService<'_> {
         let prefix = subscribers_prefix(self.engine.own_slot(), &notify.address, notify.incarnation);
         let few = self.few_subscribers(&prefix, io)?;
         let subscribers = Subscriber::read_all(few, prefix.len());
-        let one_each = subscribers
-            .windows(2)
-            .all(|pair| matches!(pair, [one, other] if one.jid != other.jid));
-        let accounts = subscribers.iter().map(|subscriber| subscriber.jid.bare_str());
-        if !one_each || self.engine.wake_accounts(accounts, io).is_some() {
-            return None;
-        }
+        let woken = self.engine.woken_all(by_address(&subscribers), io).ok()?;
         let mut sessions = Vec::new();
-        for subscriber in &subscribers {
-            sessions.extend(self.takers(notify, subscriber, io)?);
+        for (jid, subscriptions) in woken.clone() {
+            let [subscriber] = subscriptions else { return None };
+            sessions.extend(self.takers(notify, jid, subscriber, io)?);
         }
         let stamp = self.stamp_of_notification(io);
         self.pubsub.notifying.burst += notify.stanza.size();
-        self.notify_these(notify, stamp, &subscribers, io);
+        self.notify_these(notify, stamp, woken, io);
         count_notified(notify, stamp, io);
         Some(Notified { stamp, sessions })
     }
@@ -78,7 +75,13 @@ impl PubsubService<'_> {
     }
 
     /// The sessions of a subscriber that are to get a notification, if all of them can take it now.
-    fn takers(&self, notify: &Notify, subscriber: &Subscriber, io: &Io<'_>) -> Option<Vec<SessionIndex>> {
+    fn takers(
+        &self,
+        notify: &Notify,
+        to: Awake<&Jid>,
+        subscriber: &Subscriber,
+        io: &Io<'_>,
+    ) -> Option<Vec<SessionIndex>> {
         let (jid, options) = (&subscriber.jid, subscriber.options());
         if subscriber.row.since >= notify.number || !options.deliver {
             return Some(Vec::new());
@@ -96,7 +99,7 @@ impl PubsubService<'_> {
             return None;
         }
         let can_take = |index: &SessionIndex| self.engine.can_share(*index, jid).is_some() && self.keeps_up(*index);
-        match self.engine.dispose(kind, jid, &account, io) {
+        match self.engine.dispose(kind, to, io) {
             Disposition::Deliver(indexes) if indexes.iter().all(can_take) => Some(indexes),
             _ => None,
         }

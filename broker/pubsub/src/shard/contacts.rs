@@ -58,10 +58,10 @@ impl PubsubService<'_> {
     }
 
     /// Delivers a notification to the interested resources; each gets its own copy, to its full JID (§4.3.2).
-    pub(super) fn notify_contacts(
+    pub(super) fn notify_contacts<'c>(
         &mut self,
         notify: &Notify,
-        contacts: &[Jid],
+        contacts: impl Iterator<Item = Awake<&'c Jid>>,
         has_followers: bool,
         stamp: u64,
         io: &mut Io<'_>,
@@ -69,7 +69,8 @@ impl PubsubService<'_> {
         let rendering = Rendering::new(Arc::clone(&notify.stanza));
         let mut page = self.begin_page(notify, &rendering, stamp);
         let service = Jid::from(&notify.address.service);
-        for contact in contacts {
+        for awake in contacts {
+            let contact = *awake;
             // A notification from before a split names the contacts of all successors.
             if self.is_replaying() && self.engine.config().shard_of_jid(contact) != self.engine.id() {
                 continue;
@@ -83,13 +84,7 @@ impl PubsubService<'_> {
             }
             let account = contact.to_bare();
             let mut transaction = Transaction::of(&account);
-            let is_gone = |name| {
-                self.engine
-                    .sessions()
-                    .of_resource(Awake::admitted(account.as_str()), name)
-                    .is_none()
-            };
-            if contact.resource().is_some_and(is_gone) {
+            if !contact.is_bare() && self.engine.sessions().addressed(awake).is_none() {
                 // The node's shard learns that a device with directed presence no longer exists.
                 let (address, device, gone) = (notify.address.clone(), contact.clone(), Finding::Unavailable);
                 self.report(&mut transaction, address, 0, device, DIRECTED_PRESENCE, gone, io);
@@ -97,7 +92,7 @@ impl PubsubService<'_> {
                 continue;
             }
             let node = notify.address.node.as_str();
-            let mut interested = self.engine.interested(account.as_str(), node, stamp);
+            let mut interested = self.engine.interested(&awake, node, stamp);
             interested.retain(|(_, full)| contact.is_bare() || full == contact);
             if interested.is_empty() || self.engine.blocks(&account, &service, io) {
                 continue;

@@ -13,7 +13,7 @@ use super::followers::split_followed_key;
 use crate::{PubsubService, office};
 use heronry_broker_archive::AccountArchives;
 use heronry_broker_engine::actors::subscriber::Subscriber;
-use heronry_broker_engine::engine::{Io, Transaction};
+use heronry_broker_engine::engine::{Awake, Io, Transaction};
 use heronry_broker_engine::link::pubsub::{Notify, SubscriberRow};
 use heronry_broker_engine::rows::{Deadlines, Due};
 use heronry_broker_engine::tables::{Table, shard_key};
@@ -164,6 +164,10 @@ impl PubsubService<'_> {
         let Some((_, _, jid, _)) = split_followed_key(name) else {
             return;
         };
+        // For an account that sleeps, the digest stays in its rows until it is due.
+        let Some(jid) = self.engine.if_awake(jid, io) else {
+            return;
+        };
         // The transaction is the account's, so that deliveries to its sessions leave in the order in which they were
         // numbered.
         let mut transaction = Transaction::of(&jid.to_bare());
@@ -173,12 +177,12 @@ impl PubsubService<'_> {
         }
     }
 
-    fn deliver_digest(&mut self, transaction: &mut Transaction, jid: &Jid, name: &[u8], io: &mut Io<'_>) {
+    fn deliver_digest(&mut self, transaction: &mut Transaction, jid: &Awake<Jid>, name: &[u8], io: &mut Io<'_>) {
         let only_available = self.digest(name, io).is_some_and(|digest| digest.only_available);
         let Some(stanza) = self.take_digest(transaction, name, false, io) else {
             return;
         };
-        let stanza = Arc::new(stanza.with_to(jid.clone()));
+        let stanza = Arc::new(stanza.with_to(jid));
         let subscriber = shard_key(Table::PubsubSubscriber, self.engine.own_slot(), name);
         let subscriber = self.engine.rows(io).row(&subscriber).ok().flatten();
         let subscriber = subscriber

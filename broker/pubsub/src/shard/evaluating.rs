@@ -91,7 +91,10 @@ impl PubsubService<'_> {
         let list = match question {
             // A page continues after a node id, so resources cannot be paged.
             Question::Nodes(Types::All, None) if !self.engine.is_stranger(request, io) => {
-                list.with_children(self.available_resources(&service))
+                let Some(account) = self.engine.if_awake(&service, io) else {
+                    return request.error(&StanzaError::recipient_unavailable());
+                };
+                list.with_children(self.available_resources(account))
             }
             _ => list,
         };
@@ -108,12 +111,8 @@ impl PubsubService<'_> {
     }
 
     /// XEP-0030 §4.1, example 15: the available resources of an account, as items of it.
-    fn available_resources(&self, account: &BareJid) -> impl Iterator<Item = Element> {
-        let indexes = self
-            .engine
-            .sessions()
-            .of_account(Awake::admitted(account.as_str()))
-            .iter();
+    fn available_resources(&self, account: Awake<&BareJid>) -> impl Iterator<Item = Element> {
+        let indexes = self.engine.sessions().of_account(&account).iter();
         let sessions = indexes.filter_map(|index| self.engine.session(*index));
         let available = sessions.filter(|session| session.priority.is_some());
         available.map(|session| Element::new("item", disco::NS_ITEMS).with_attr("jid", session.full.as_str()))

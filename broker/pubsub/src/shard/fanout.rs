@@ -16,12 +16,12 @@ use heronry_broker_engine::engine::foreign::Outgoing;
 use heronry_broker_engine::engine::rights::notifications::{is_governed, topic_of, topics_in};
 use heronry_broker_engine::engine::rights::{Asking, Revealed, SessionPermit};
 use heronry_broker_engine::engine::session::{Item, Session};
-use heronry_broker_engine::engine::{Config, Effect, Io, SessionIndex, Transaction};
+use heronry_broker_engine::engine::{Awake, Config, Effect, Io, SessionIndex, Transaction};
 use heronry_broker_engine::link::pubsub::Notify;
 use heronry_broker_engine::link::pubsub::options::Options;
 use heronry_broker_engine::link::{Addressee, EdgeId, Fanout, Origin, Recipient, Serial, ToEdge};
 use heronry_rows::Timestamp;
-use heronry_xmpp::jid::Jid;
+use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{Kind, Stanza};
 use heronry_xmpp::xml::{CLIENT, Element};
 
@@ -100,14 +100,20 @@ impl<'a> Page<'a> {
 }
 
 impl PubsubService<'_> {
-    /// Notifies a few subscribers, for which the node needs no actor. The subscriptions of one address must be adjacent.
-    pub(super) fn notify_these(&mut self, notify: &Notify, stamp: u64, subscribers: &[Subscriber], io: &mut Io<'_>) {
+    /// Notifies a few subscribers, for which the node needs no actor: each address with its subscriptions.
+    pub(super) fn notify_these<'s>(
+        &mut self,
+        notify: &Notify,
+        stamp: u64,
+        subscribers: impl Iterator<Item = (Awake<&'s Jid>, &'s [Subscriber])> + Clone,
+        io: &mut Io<'_>,
+    ) {
         let rendering = Rendering::new(Arc::clone(&notify.stanza));
         let mut page = self.begin_page(notify, &rendering, stamp);
-        for subscriptions in subscribers.chunk_by(|one, other| one.jid == other.jid) {
-            self.notify_subscriber(&mut page, subscriptions, io);
+        for (jid, subscriptions) in subscribers.clone() {
+            self.notify_subscriber(&mut page, &jid.cloned(), subscriptions, io);
         }
-        self.end_page(page, subscribers, io);
+        self.end_page(page, subscribers.flat_map(|(_, all)| all), io);
     }
 
     /// A page for subscribers, to whom the access rules apply as they are now.
@@ -144,10 +150,16 @@ impl PubsubService<'_> {
     }
 
     /// Gives a notification to one subscriber, once for all its subscriptions that want it (XEP-0060 §6.1.6).
-    pub(super) fn notify_subscriber(&mut self, page: &mut Page<'_>, subscriptions: &[Subscriber], io: &mut Io<'_>) {
-        let Some(Subscriber { jid, .. }) = subscriptions.first().filter(|_| !page.notify.silent) else {
+    pub(super) fn notify_subscriber(
+        &mut self,
+        page: &mut Page<'_>,
+        jid: &Awake<Jid>,
+        subscriptions: &[Subscriber],
+        io: &mut Io<'_>,
+    ) {
+        if page.notify.silent {
             return;
-        };
+        }
         // A subscription that depends on presence is notified at its matching sessions; any other is routed as a
         // message.
         let notify = page.notify;
@@ -193,7 +205,8 @@ impl PubsubService<'_> {
             let stanza = own.as_ref().unwrap_or(&notify.stanza);
             return self.add_to_digest(&mut page.digests, notify, page.stamp, subscriber, stanza, io);
         }
-        let mut transaction = Transaction::of(&jid.to_bare());
+        let account = jid.to_bare();
+        let mut transaction = Transaction::of(&account);
         if notify.ends {
             let digest = self.last_of_digest(&mut transaction, subscriptions, &notify.stanza, io);
             own = digest.filter(|_| !has_lost_office).filter(|digest| {
@@ -205,13 +218,13 @@ impl PubsubService<'_> {
         if is_foreign {
             match own {
                 Some(own) => {
-                    let own = Outgoing::replayed(own.with_to(jid.clone()), page.stamp);
+                    let own = Outgoing::replayed(own.with_to(jid), page.stamp);
                     self.engine.send_foreign(&mut transaction, own, io);
                 }
-                None => page.foreign.push(jid.clone()),
+                None => page.foreign.push(jid.into()),
             }
         } else if anyway {
-            self.bring(&mut transaction, page, jid, own.as_ref(), io);
+            self.bring(&mut transaction, page, (jid, &account), own.as_ref(), io);
         } else {
             indexes.sort_unstable();
             indexes.dedup();
@@ -248,7 +261,7 @@ impl PubsubService<'_> {
     }
 
     /// The available resources of a subscriber whose `<show/>` matches the subscription's options.
-    pub(super) fn shown_as(&self, jid: &Jid, options: &Options) -> Vec<SessionIndex> {
+    pub(super) fn shown_as(&self, jid: &Awake<Jid>, options: &Options) -> Vec<SessionIndex> {
         let wanted = |index: &SessionIndex| {
             let session = self.engine.session(*index);
             let presence = session.and_then(|session| session.presence.as_ref());
@@ -262,7 +275,7 @@ impl PubsubService<'_> {
         &mut self,
         transaction: &mut Transaction,
         page: &mut Page<'_>,
-        jid: &Jid,
+        (jid, account): (&Awake<Jid>, &BareJid),
         own: Option<&Stanza>,
         io: &mut Io<'_>,
     ) {
@@ -270,11 +283,11 @@ impl PubsubService<'_> {
         let (Kind::Message(kind), Some(service)) = (stanza.kind, &stanza.from) else {
             return;
         };
-        let (account, at) = (jid.to_bare(), Timestamp(page.stamp_for(jid)));
-        if self.engine.blocks(&account, service, io) {
+        let at = Timestamp(page.stamp_for(jid));
+        if self.engine.blocks(account, service, io) {
             return self.undeliverable(transaction, jid, stanza, at, io);
         }
-        match self.engine.dispose(kind, jid, &account, io) {
+        match self.engine.dispose(kind, jid.by_ref(), io) {
             Disposition::Deliver(indexes) => {
                 for index in indexes {
                     self.notify_session(transaction, page, index, jid, own, io);
@@ -329,6 +342,12 @@ impl PubsubService<'_> {
         page.share(permit, session, to);
         true
     }
+}
+
+/// Each address with its subscriptions, which must be adjacent.
+pub(super) fn by_address(subscribers: &[Subscriber]) -> impl Iterator<Item = (&Jid, &[Subscriber])> + Clone {
+    let addresses = subscribers.chunk_by(|one, other| one.jid == other.jid);
+    addresses.filter_map(|subscriptions| Some((&subscriptions.first()?.jid, subscriptions)))
 }
 
 /// What a notification reveals. Only one that has come through a collection has to be parsed for its topics.

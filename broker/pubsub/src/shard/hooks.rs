@@ -4,7 +4,7 @@ use crate::PubsubService;
 use crate::topic::screening::{Publishing, Things};
 use heronry_broker_engine::engine::account::avatar::Image;
 use heronry_broker_engine::engine::hooks::{Nodes, Notified};
-use heronry_broker_engine::engine::{Io, SessionIndex, Subscription, Transaction};
+use heronry_broker_engine::engine::{Awake, Io, SessionIndex, Subscription, Transaction};
 use heronry_broker_engine::feature::Consequence;
 use heronry_broker_engine::link::address::NodeAddress;
 use heronry_broker_engine::link::mqtt::ImportedValue;
@@ -84,7 +84,7 @@ impl Nodes for PubsubService<'_> {
         self.answer_sink(ticket, domain, page, io);
     }
 
-    fn not_delivered(&mut self, transaction: &mut Transaction, to: &Jid, stanza: &Stanza, io: &mut Io<'_>) {
+    fn not_delivered(&mut self, transaction: &mut Transaction, to: &Awake<Jid>, stanza: &Stanza, io: &mut Io<'_>) {
         let at = self.engine.stamp(io);
         self.undeliverable(transaction, to, stanza, at, io);
     }

@@ -8,6 +8,7 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::fanout::by_address;
 use super::service::PubsubTask;
 use super::shortcuts::subscribers_in;
 use super::turns::{Turn, Turns};
@@ -15,7 +16,7 @@ use crate::{Pubsub, PubsubService, notifying_key, notifyings_prefix, subscribers
 use heronry_broker_engine::actors::node_actor::{Notification, SliceAnswer, SliceRequest};
 use heronry_broker_engine::actors::subscriber::Subscriber;
 use heronry_broker_engine::actors::{Entity, Request};
-use heronry_broker_engine::engine::{Event, Io, Output, Transaction};
+use heronry_broker_engine::engine::{Awake, Event, Io, Output, Transaction};
 use heronry_broker_engine::link::Serial;
 use heronry_broker_engine::link::address::NodeAddress;
 use heronry_broker_engine::link::pubsub::{Notify, PubsubEffect};
@@ -203,10 +204,11 @@ impl PubsubService<'_> {
                     has_followers,
                 }) => {
                     // The contacts are in the row, so no subscribers are read.
-                    let Some(turn) = self.unless_asleep(turn, contacts.iter(), io) else {
+                    let contacts = contacts.iter().map(|contact| (contact, ()));
+                    let Some((turn, contacts)) = self.unless_asleep(turn, contacts, io) else {
                         continue;
                     };
-                    self.notify_contacts(notify, contacts, *has_followers, stamp, io);
+                    self.notify_contacts(notify, contacts.map(|(contact, ())| contact), *has_followers, stamp, io);
                     self.delivered(notify, stamp, io);
                     self.end_turn(turn, None, io);
                     continue;
@@ -225,11 +227,11 @@ impl PubsubService<'_> {
             {
                 at_once += 1;
                 let few = Subscriber::read_all(few, prefix.len());
-                let Some(turn) = self.unless_asleep(turn, few.iter().map(|it| &it.jid), io) else {
+                let Some((turn, few)) = self.unless_asleep(turn, by_address(&few), io) else {
                     continue;
                 };
                 self.pubsub.notifying.burst += notify.stanza.size();
-                self.notify_these(notify, stamp, &few, io);
+                self.notify_these(notify, stamp, few, io);
                 self.delivered(notify, stamp, io);
                 self.end_turn(turn, None, io);
                 continue;
@@ -283,15 +285,14 @@ impl PubsubService<'_> {
             return;
         };
         let subscribers = answer.slice.iter().flat_map(|slice| subscribers_in(slice));
-        let addresses = subscribers.filter_map(|(_, subscriptions, _)| Some(&subscriptions.first()?.jid));
-        let Some(turn) = self.unless_asleep(turn, addresses, io) else {
+        let Some((turn, subscribers)) = self.unless_asleep(turn, subscribers, io) else {
             return self.continue_notifying(io);
         };
         let mut next = None;
         if let (PubsubEffect::Notify(notify), Ok(members), Some(rendering)) =
-            (&*notification, answer.slice, answer.rendering)
+            (&*notification, &answer.slice, answer.rendering)
         {
-            self.notify_slice(notify, &rendering, turn.stamp, &members, io);
+            self.notify_slice(notify, &rendering, turn.stamp, (members, subscribers), io);
             next.clone_from(&members.next);
             if next.is_none() {
                 self.delivered(notify, turn.stamp, io);
@@ -302,11 +303,18 @@ impl PubsubService<'_> {
     }
 
     /// Wakes the accounts of a turn together. Returns the turn unless it has to wait for one of them.
-    fn unless_asleep<'j>(&mut self, turn: Turn, to: impl Iterator<Item = &'j Jid>, io: &Io<'_>) -> Option<Turn> {
-        let Some(account) = self.engine.wake_accounts(to.map(Jid::bare_str), io) else {
-            return Some(turn);
+    fn unless_asleep<'j, T, I: Iterator<Item = (&'j Jid, T)> + Clone>(
+        &mut self,
+        turn: Turn,
+        to: I,
+        io: &Io<'_>,
+    ) -> Option<(Turn, impl Iterator<Item = (Awake<&'j Jid>, T)> + Clone + use<'j, T, I>)> {
+        let asleep = match self.engine.woken_all(to, io) {
+            Ok(woken) => return Some((turn, woken)),
+            Err(asleep) => asleep,
         };
-        self.engine.when_awake(account, PubsubTask::Awake(turn.address.clone()));
+        self.engine
+            .when_awake(asleep.bare_str(), PubsubTask::Awake(turn.address.clone()));
         self.pubsub.notifying.waiting.insert(turn.address.clone(), turn);
         None
     }

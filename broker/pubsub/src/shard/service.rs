@@ -15,7 +15,7 @@ use heronry_broker_engine::engine::ServiceTask;
 use heronry_broker_engine::engine::rights::{Denial, Explained};
 use heronry_broker_engine::engine::session::Receipt;
 use heronry_broker_engine::engine::{
-    Config, Departure, Effect, Engine, Io, Log, Next, NotRestored, Service, SessionIndex, Transaction,
+    Awake, Config, Departure, Effect, Engine, Io, Log, Next, NotRestored, Service, SessionIndex, Transaction,
 };
 use heronry_broker_engine::link::address::NodeAddress;
 use heronry_broker_engine::link::pubsub::PubsubEffect;
@@ -195,7 +195,13 @@ impl Service for PubsubService<'_> {
         self.gathered(*answers, replies, is_last, io)
     }
 
-    fn take_stanza(&mut self, transaction: &mut Transaction, stanza: &Arc<Stanza>, io: &mut Io<'_>) -> bool {
+    fn take_stanza(
+        &mut self,
+        transaction: &mut Transaction,
+        _: &Awake<Jid>,
+        stanza: &Arc<Stanza>,
+        io: &mut Io<'_>,
+    ) -> bool {
         let is_awaited = shard_awaiting(self.engine.config(), stanza).is_some();
         if is_awaited {
             self.awaited_response_arrives(transaction, stanza, io);

@@ -8,35 +8,36 @@ use heronry_broker_engine::actors::Entity;
 use heronry_broker_engine::actors::audience::{Member, Shortcut, Slice, Update};
 use heronry_broker_engine::actors::rendering::Rendering;
 use heronry_broker_engine::actors::subscriber::Subscriber;
-use heronry_broker_engine::engine::Io;
 use heronry_broker_engine::engine::rights::Asking;
+use heronry_broker_engine::engine::{Awake, Io};
 use heronry_broker_engine::link::Addressee;
 use heronry_broker_engine::link::pubsub::Notify;
+use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::{Kind, MessageType};
 
 impl PubsubService<'_> {
     /// Notifies the subscribers in a slice, and tells the node's actor which shortcuts have changed.
-    pub(super) fn notify_slice(
+    pub(super) fn notify_slice<'s>(
         &mut self,
         notify: &Notify,
         rendering: &Rendering,
         stamp: u64,
-        slice: &Slice,
+        (slice, subscribers): (&Slice, impl Iterator<Item = (Awake<&'s Jid>, Listed<'s>)>),
         io: &mut Io<'_>,
     ) {
         let mut page = self.begin_page(notify, rendering, stamp);
         let (is_plain, mut changed) = (self.is_plain(&page), Vec::new());
-        for (position, subscriptions, known) in subscribers_in(slice) {
+        for (jid, (position, subscriptions, known)) in subscribers {
             let shortcut = known.filter(|known| self.still_leads(known));
-            let shortcut = shortcut.or_else(|| self.shortcut_to(subscriptions));
+            let shortcut = shortcut.or_else(|| self.shortcut_to(jid, subscriptions));
             if shortcut != known {
                 changed.push((position, shortcut));
             }
             if !(is_plain && shortcut.is_some_and(|shortcut| self.notify_by(&mut page, shortcut, io))) {
-                self.notify_subscriber(&mut page, subscriptions, io);
+                self.notify_subscriber(&mut page, &jid.cloned(), subscriptions, io);
             }
         }
-        self.end_page(page, subscribers_in(slice).flat_map(|(_, all, _)| all), io);
+        self.end_page(page, subscribers_in(slice).flat_map(|(_, (_, all, _))| all), io);
         if !changed.is_empty() {
             let update = Update::Shortcuts(slice.from.clone(), changed);
             self.engine.actors().tell(&Entity::Node(notify.address.clone()), update);
@@ -60,7 +61,7 @@ impl PubsubService<'_> {
     /// Whether a shortcut's session is where it was, and still the only one that gets what is sent to the subscriber.
     fn still_leads(&self, shortcut: &Shortcut) -> bool {
         self.engine.session(shortcut.index).is_some_and(|session| {
-            let is_only = || session.takes_bare() && self.engine.sessions().of_account(session.awake()).len() == 1;
+            let is_only = || session.takes_bare() && self.engine.sessions().of_account(&session.awake()).len() == 1;
             session.id == shortcut.session
                 && session.edge == shortcut.edge
                 && (shortcut.to == Addressee::Resource || is_only())
@@ -68,24 +69,20 @@ impl PubsubService<'_> {
     }
 
     /// The shortcut for the subscriptions of an address, if it can have one.
-    fn shortcut_to(&self, subscriptions: &[Subscriber]) -> Option<Shortcut> {
+    fn shortcut_to(&self, jid: Awake<&Jid>, subscriptions: &[Subscriber]) -> Option<Shortcut> {
         let [subscriber] = subscriptions else { return None };
-        let (jid, options, sessions) = (&subscriber.jid, subscriber.options(), self.engine.sessions());
+        let (options, sessions) = (subscriber.options(), self.engine.sessions());
         if !options.deliver
             || !options.is_plain()
             || subscriber.row.is_by_office
             || subscriber.row.is_by_rules
-            || self.engine.config().is_foreign(jid)
+            || self.engine.config().is_foreign(&jid)
         {
             return None;
         }
-        let first = *sessions.of_account_if_awake(jid.bare_str()).first()?;
         let (index, to) = match jid.resource() {
-            Some(resource) => (
-                sessions.of_resource(sessions.get(first)?.awake(), resource)?,
-                Addressee::Resource,
-            ),
-            None => (first, Addressee::Account),
+            Some(resource) => (sessions.of_resource(&jid, resource)?, Addressee::Resource),
+            None => (*sessions.of_account(&jid).first()?, Addressee::Account),
         };
         let session = sessions.get(index)?;
         let shortcut = Shortcut {
@@ -117,11 +114,16 @@ impl PubsubService<'_> {
     }
 }
 
-/// The position, the subscriptions and the shortcut of each subscriber.
-pub(super) fn subscribers_in(slice: &Slice) -> impl Iterator<Item = (usize, &[Subscriber], Option<Shortcut>)> {
+/// The position of a subscriber in a slice, its subscriptions and its shortcut.
+pub(super) type Listed<'s> = (usize, &'s [Subscriber], Option<Shortcut>);
+
+/// The subscribers of a slice, each with its address.
+pub(super) fn subscribers_in(slice: &Slice) -> impl Iterator<Item = (&Jid, Listed<'_>)> + Clone {
     let members = slice.members.iter().enumerate();
     members.filter_map(|(position, member)| match member {
-        Member::Subscriber(subscriptions, shortcut) => Some((position, &subscriptions[..], *shortcut)),
+        Member::Subscriber(subscriptions, shortcut) => {
+            Some((&subscriptions.first()?.jid, (position, &subscriptions[..], *shortcut)))
+        }
         Member::Listener(_) | Member::Client(..) => None,
     })
 }

@@ -204,7 +204,7 @@ pub(super) fn crowd(topology: Topology, seed: u64) -> World {
     world
 }
 
-fn request(world: &mut World, who: usize, xml: &str) {
+pub(super) fn request(world: &mut World, who: usize, xml: &str) {
     let pubsub = format!("<pubsub xmlns='{}'>{xml}</pubsub>", pubsub::NS);
     say(
         world,

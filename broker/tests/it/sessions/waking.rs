@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::copies::{DEVICES, check_heard, crowd, death, exposed_crowd, hand_over, resume_all, speak};
+use super::copies::{DEVICES, check_heard, crowd, death, exposed_crowd, hand_over, request, resume_all, speak};
 use crate::mqtt::faults::node_dies;
 use crate::world::World;
 use crate::xmpp::rooms::{device, say, use_actors};
@@ -226,4 +226,39 @@ fn the_pass_ends_a_detached_session_that_nothing_names() {
     (0..610).for_each(|_| pass(&mut world, 4));
     let is_exit = |(_, it): &(_, heronry_xmpp::xml::Element)| it.attr("type") == Some("unavailable");
     assert_eq!(world.quiet().iter().filter(|it| is_exit(it)).count(), DEVICES - 1);
+}
+
+#[test]
+fn a_pending_digest_reaches_a_subscriber_that_sleeps_when_it_turns_digests_off() {
+    let options = |digest: u8| {
+        let field = |name: &str, value: &str| format!("<field var='{name}'><value>{value}</value></field>");
+        let fields = [
+            field("FORM_TYPE", "http://jabber.org/protocol/pubsub#subscribe_options"),
+            field("pubsub#digest", &digest.to_string()),
+            field("pubsub#digest_frequency", "3600000"),
+        ];
+        let form = format!("<x xmlns='jabber:x:data' type='submit'>{}</x>", fields.concat());
+        format!("<options node='news' jid='{}'>{form}</options>", device(1))
+    };
+    for steps in 0..24 {
+        let mut world = crowd(Topology::Apart, steps);
+        request(&mut world, 1, &options(1));
+        world.quiet();
+        request(
+            &mut world,
+            0,
+            "<publish node='news'><item id='a'><a xmlns='a'/></item></publish>",
+        );
+        pass(&mut world, 48);
+        assert!(ids(&mut world, 1).is_empty());
+        world.pass_held_for = FOR_EVER;
+        request(&mut world, 1, &options(0));
+        take_steps(&mut world, steps);
+        (0..3).for_each(|shard| world.fault(leader_dies(shard)));
+        let heard = world.quiet();
+        let digests = heard
+            .iter()
+            .filter(|(to, it)| *to == device(1) && it.name() == "message");
+        assert_eq!(digests.count(), 1, "after {steps} steps");
+    }
 }

@@ -45,7 +45,7 @@ use heronry_broker_engine::link::{Durable, Forward, ShardId};
 use heronry_broker_engine::rows::{Deadlines, unreadable};
 use heronry_broker_pubsub::topic::things::Listeners;
 use heronry_rows::{Key, Rows, Value, Write};
-use heronry_xmpp::jid::BareJid;
+use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::spec::Spec;
 use heronry_xmpp::stanza::{Kind, MessageType, Stanza, StanzaError};
 use heronry_xmpp::xep::iot::search::CURSOR;
@@ -417,10 +417,11 @@ impl ThingsService<'_> {
     pub(crate) fn route_of_things(
         &mut self,
         transaction: &mut Transaction,
+        to: &Awake<Jid>,
         stanza: &Arc<Stanza>,
         io: &mut Io<'_>,
     ) -> bool {
-        let Some((from, to)) = stanza.from.as_ref().zip(stanza.to.as_ref()) else {
+        let Some(from) = &stanza.from else {
             return false;
         };
         if ThingsService::has(self.engine.config(), to) {
@@ -438,10 +439,7 @@ impl ThingsService<'_> {
         else {
             return false;
         };
-        let index = self
-            .engine
-            .sessions()
-            .of_resource(Awake::admitted(to.bare_str()), resource);
+        let index = self.engine.sessions().of_resource(to, resource);
         if let Some(index) = index.filter(|_| !self.engine.blocks(&to.to_bare(), from, io)) {
             self.engine.enqueue_durably(transaction, index, Arc::clone(stanza), io);
         } else if let Some(error) = stanza.error(&StanzaError::service_unavailable()).map(Arc::new)
@@ -633,8 +631,14 @@ impl Service for ThingsService<'_> {
         }
     }
 
-    fn take_stanza(&mut self, transaction: &mut Transaction, stanza: &Arc<Stanza>, io: &mut Io<'_>) -> bool {
-        self.errand_takes(stanza, io) || self.route_of_things(transaction, stanza, io)
+    fn take_stanza(
+        &mut self,
+        transaction: &mut Transaction,
+        to: &Awake<Jid>,
+        stanza: &Arc<Stanza>,
+        io: &mut Io<'_>,
+    ) -> bool {
+        self.errand_takes(stanza, io) || self.route_of_things(transaction, to, stanza, io)
     }
 
     fn check_request(&mut self, request: &DeviceRequest, io: &mut Io<'_>) -> std::result::Result<(), Denial> {

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use crate::engine::account::disco;
 use crate::engine::session::Session;
-use crate::engine::{Awake, Engine, Hooks, Io, Router, SessionIndex, Transaction};
+use crate::engine::{Address, Awake, Engine, Hooks, Io, Router, SessionIndex, Transaction};
 use crate::link::{Interests, Origin, SessionId};
 use heronry_rows::Timestamp;
 use heronry_xmpp::jid::Jid;
@@ -304,8 +304,8 @@ impl Engine {
     }
 
     /// The available resources of an account that want notifications from a node, and had interests before `stamp`.
-    pub fn interested(&self, account: &str, node: &str, stamp: u64) -> Vec<(SessionIndex, Jid)> {
-        let indexes = self.sessions.of_account(Awake::admitted(account)).iter();
+    pub fn interested(&self, account: &Awake<impl Address>, node: &str, stamp: u64) -> Vec<(SessionIndex, Jid)> {
+        let indexes = self.sessions.of_account(account).iter();
         let interested = indexes.filter_map(|index| {
             let session = self.sessions.get(*index)?;
             session.presence.as_ref()?;

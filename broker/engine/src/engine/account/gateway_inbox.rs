@@ -110,7 +110,7 @@ impl Engine {
         let Some(session) = self.sessions.get(index) else {
             return;
         };
-        let (account, reads) = (session.full.bare(), session.takes_bare());
+        let (account, reads) = (session.account(), session.takes_bare());
         let at = self.stamp(io);
         if !self.store(transaction, &account, stanza, at, io) {
             if owed.is_none() {

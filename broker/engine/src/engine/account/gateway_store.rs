@@ -68,15 +68,14 @@ impl Config {
 
 impl<H: Hooks> Router<'_, H> {
     /// A restore begins. Gateways can log in again when it is done, and then find the jobs of the backup.
-    pub(crate) fn end_gateway_sessions(&mut self, transaction: &mut Transaction, io: &mut Io<'_>) {
-        if let Some(account) = self.engine.config.gateway_account()
-            && !self
-                .engine
-                .sessions
-                .of_account(Awake::admitted(account.as_str()))
-                .is_empty()
-        {
-            self.end_all(transaction, &account, StreamError::reset(), "password-changed", io);
+    pub(crate) fn end_gateway_sessions(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &Awake<BareJid>,
+        io: &mut Io<'_>,
+    ) {
+        if !self.engine.sessions.of_account(account).is_empty() {
+            self.end_all(transaction, account, StreamError::reset(), "password-changed", io);
         }
     }
 }

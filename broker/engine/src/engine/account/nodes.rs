@@ -8,7 +8,7 @@ use super::disco;
 use crate::engine::session::Receipt;
 use crate::engine::{Awake, Effect, Engine, Hooks, Io, Router, Service, SessionIndex, Transaction};
 use crate::levels;
-use crate::link::{Forward, LastItemsRequest, Origin, ShardId};
+use crate::link::{Forward, LastItemsRequest, Origin, ShardId, ToPeer};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::sasl::is_anonymous;
 use heronry_xmpp::stanza::{Stanza, StanzaError};
@@ -87,7 +87,7 @@ impl Engine {
     pub(crate) fn request_last_items_of_contact(
         &mut self,
         transaction: &mut Transaction,
-        account: &BareJid,
+        account: &Awake<BareJid>,
         contact: &BareJid,
         io: &mut Io<'_>,
     ) {
@@ -135,10 +135,10 @@ impl Engine {
             return;
         };
         let account = to.to_bare();
-        let index = to
-            .resource()
-            .and_then(|resource| self.sessions.of_resource(Awake::admitted(account.as_str()), resource));
-        if let Some(index) = index.filter(|_| !self.blocks(&account, from, io)) {
+        let Some(to) = self.woken(to, io) else {
+            return self.when_awake(account.as_str(), Effect::Peer(self.id, ToPeer::LastItem(item)));
+        };
+        if let Some(index) = self.sessions.addressed(to).filter(|_| !self.blocks(&account, from, io)) {
             let mut transaction = Transaction::of(&account);
             self.enqueue(&mut transaction, index, Origin::None, item, None, io);
             self.finish(transaction, io);

@@ -82,7 +82,7 @@ impl Engine {
         let Some(session) = self.sessions.get(index) else {
             return false;
         };
-        let indexes = self.sessions.of_account(session.awake()).iter();
+        let indexes = self.sessions.of_account(&session.awake()).iter();
         session.has_inbox()
             || indexes
                 .filter_map(|index| self.sessions.get(*index)?.flags.as_ref())

@@ -30,7 +30,7 @@ impl Engine {
     pub(crate) fn archive_and_wake<A: Archives>(
         &mut self,
         transaction: &mut Transaction,
-        account: &BareJid,
+        account: &Awake<BareJid>,
         disposition: &Disposition<SessionIndex>,
         stanza: &Stanza,
         frame: Option<&Forward>,
@@ -86,7 +86,8 @@ impl Engine {
             return;
         }
         transaction.put(key(account), &row);
-        for index in self.sessions.of_account(Awake::admitted(account.as_str())).to_vec() {
+        // A session that sleeps reads the row when it wakes.
+        for index in self.sessions.of_account_if_awake(account.as_str()).to_vec() {
             if let Some(session) = self.sessions.get_mut(index) {
                 session.uses = uses;
             }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::Balance;
 use crate::engine::foreign::{Outgoing, hash};
-use crate::engine::{Awake, Engine, Event, Io, Output, RefusalReason, SessionIndex, Transaction};
+use crate::engine::{Engine, Event, Io, Output, RefusalReason, SessionIndex, Transaction};
 use crate::link::{Origin, SessionId};
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::{Stanza, StanzaError};
@@ -43,7 +43,7 @@ impl Engine {
     /// A connection of a component sends a stanza: if it is a request, the response is for that connection.
     pub(super) fn note_request(&mut self, index: SessionIndex, stanza: &Stanza) {
         if let Some(session) = self.sessions.get(index).filter(|_| stanza.kind.is_request())
-            && self.sessions.of_account(session.awake()).len() > 1
+            && self.sessions.of_account(&session.awake()).len() > 1
         {
             let max = self.config.limits.component.open_requests_max;
             self.components.requests.insert(stanza, session.id, max);
@@ -60,7 +60,8 @@ impl Engine {
             durable,
         } = outgoing;
         let domain = stanza.to.as_ref().map_or("", Jid::domain);
-        let mut connections = self.sessions.of_account(Awake::admitted(domain)).to_vec();
+        // A shard takes up its components before it leads.
+        let mut connections = self.sessions.of_account_if_awake(domain).to_vec();
         let absorbs = |index: &SessionIndex| self.absorb_repeat(transaction, *index, origin, owed, io);
         if repeat && connections.iter().any(absorbs) {
             return;

@@ -159,7 +159,11 @@ impl<H: Hooks> Router<'_, H> {
         if self.engine.take_from_component(transaction, &stanza) {
             return;
         }
-        let Some(to) = &stanza.to.clone() else { return };
+        let Some(to) = stanza.to.clone() else { return };
+        // The stanza has waited for its account. If not, it now does so as an effect of this shard.
+        let Some(to) = &self.engine.if_awake(to, io) else {
+            return self.engine.durably(transaction, stanza, io);
+        };
         if self.engine.config.is_foreign(to) {
             if self
                 .engine
@@ -175,7 +179,7 @@ impl<H: Hooks> Router<'_, H> {
         if let Some(verb) = Verb::of(stanza.kind) {
             return self.subscription_arrives(transaction, &account, verb, &stanza, io);
         }
-        if self.services().take_stanza(transaction, &stanza, io) {
+        if self.services().take_stanza(transaction, to, &stanza, io) {
             return;
         }
         let is_of_node = |from: &Jid| {
@@ -200,15 +204,11 @@ impl<H: Hooks> Router<'_, H> {
             return;
         }
         let index = match stanza.kind {
-            Kind::Message(kind) => match self.engine.dispose(kind, to, &account, io) {
+            Kind::Message(kind) => match self.engine.dispose(kind, to.by_ref(), io) {
                 Disposition::Deliver(indexes) => indexes.first().copied(),
                 _ => None,
             },
-            Kind::Iq(_) | Kind::Presence(_) => to.resource().and_then(|resource| {
-                self.engine
-                    .sessions
-                    .of_resource(Awake::admitted(account.as_str()), resource)
-            }),
+            Kind::Iq(_) | Kind::Presence(_) => self.engine.sessions.addressed(to.by_ref()),
         };
         if let Some(index) = index {
             self.engine.enqueue_durably(transaction, index, stanza, io);
@@ -259,7 +259,7 @@ impl Engine {
     pub fn deliver_from_service<A: Archives>(
         &mut self,
         transaction: &mut Transaction,
-        to: &Jid,
+        to: &Awake<Jid>,
         stanza: &Arc<Stanza>,
         io: &mut Io<'_>,
     ) -> bool {
@@ -269,7 +269,7 @@ impl Engine {
         if blocked {
             return false;
         }
-        let mut disposition = self.dispose(kind, to, &account, io);
+        let mut disposition = self.dispose(kind, to.by_ref(), io);
         let (revealed, mut permits) = (Revealed::by(stanza, &self.config), Vec::new());
         let has_reader = match &mut disposition {
             Disposition::Deliver(indexes) => {

@@ -16,7 +16,7 @@ use heronry_xmpp::stanza::{Stanza, StanzaError};
 
 impl Engine {
     /// Checks that a domain, whose stream an edge has authenticated, may have another session.
-    pub(crate) fn admit_domain(&self, domain: &BareJid, io: &mut Io<'_>) -> Result<(), StanzaError> {
+    pub(crate) fn admit_domain(&self, domain: &Awake<BareJid>, io: &mut Io<'_>) -> Result<(), StanzaError> {
         if self.feature_level < crate::levels::FOREIGN {
             return Err(StanzaError::resource_constraint().with_text("the feature level of the cluster is below 8"));
         }
@@ -31,7 +31,7 @@ impl Engine {
             Some(_) => limits.component.connections_max,
             None => limits.federation.domain_streams_max,
         };
-        if self.sessions.of_account(Awake::admitted(domain.as_str())).len() >= max {
+        if self.sessions.of_account(domain).len() >= max {
             io.count_refusal(RefusalReason::SessionsPerDomain);
             return Err(StanzaError::resource_constraint().with_text("this domain has too many connections"));
         }
@@ -71,7 +71,7 @@ impl<H: Hooks> Router<'_, H> {
         stanza: Arc<Stanza>,
         io: &mut Io<'_>,
     ) {
-        let Some(domain) = self.engine.sessions.get(index).map(|session| session.full.bare()) else {
+        let Some(domain) = self.engine.sessions.get(index).map(|session| session.account()) else {
             return;
         };
         let config = Arc::clone(&self.engine.config);
@@ -130,7 +130,7 @@ impl<H: Hooks> Router<'_, H> {
     }
 
     /// What the host answers to a foreign sender (RFC 6120 §10.5.1).
-    fn host_reply(&mut self, domain: &BareJid, from: &Jid, stanza: &Stanza, io: &mut Io<'_>) -> Option<Stanza> {
+    fn host_reply(&mut self, domain: &Awake<BareJid>, from: &Jid, stanza: &Stanza, io: &mut Io<'_>) -> Option<Stanza> {
         let is_public = stanza
             .payload()
             .is_some_and(|payload| PUBLIC_REQUESTS.contains(&payload.ns));
@@ -151,7 +151,7 @@ impl<H: Hooks> Router<'_, H> {
     pub(crate) fn foreign_subscription(
         &mut self,
         transaction: &mut Transaction,
-        account: &BareJid,
+        account: &Awake<BareJid>,
         verb: Verb,
         forward: &Forward,
         receipt: Receipt,

@@ -256,7 +256,7 @@ impl Engine {
         };
         self.note_ended(session.id);
         self.accepted.retain(|other| *other != index);
-        let account = session.full.bare();
+        let account = session.account();
         transaction.delete(session_key(&account, session.id));
         transaction.delete(executed_key(&account, session.id));
         self.note_last_activity(transaction, &account, io);
@@ -289,7 +289,7 @@ impl Engine {
         io.report_end(session.full.as_str(), reason);
         // The session may have replaced another one that left messages for it.
         stored |= !took
-            && !self.sessions.of_account(Awake::admitted(account.as_str())).is_empty()
+            && !self.sessions.of_account(&account).is_empty()
             && self.stored_count(transaction, &account, io).messages > 0;
         if stored && heir == Heir::Account {
             self.offer_stored(transaction, &account);
@@ -343,9 +343,9 @@ impl Engine {
     }
 
     /// XEP-0012: records the time at which the last session of an account ends.
-    fn note_last_activity(&mut self, transaction: &mut Transaction, account: &BareJid, io: &Io<'_>) {
+    fn note_last_activity(&mut self, transaction: &mut Transaction, account: &Awake<BareJid>, io: &Io<'_>) {
         let is_noted = self.feature_level >= crate::levels::LAST_ACTIVITY
-            && self.sessions.of_account(Awake::admitted(account.as_str())).is_empty()
+            && self.sessions.of_account(account).is_empty()
             && !is_anonymous(account);
         if !is_noted {
             return;
@@ -381,7 +381,7 @@ impl Engine {
     pub(crate) fn undelivered(
         &mut self,
         transaction: &mut Transaction,
-        account: &BareJid,
+        account: &Awake<BareJid>,
         stanza: &Stanza,
         at: Timestamp,
         io: &mut Io<'_>,
@@ -399,7 +399,7 @@ impl Engine {
             }
         }
         self.count_lost_stanza(account, stanza, io);
-        if self.is_missed(stanza, io)
+        if self.is_missed(account, stanza, io)
             && let Some(error) = stanza.error(&StanzaError::service_unavailable())
         {
             self.durably(transaction, Arc::new(error), io);
@@ -408,11 +408,12 @@ impl Engine {
     }
 
     /// Whether the sender would get an error if the stanza arrived now and were not stored.
-    fn is_missed(&self, stanza: &Stanza, io: &Io<'_>) -> bool {
+    fn is_missed(&self, account: &Awake<BareJid>, stanza: &Stanza, io: &Io<'_>) -> bool {
         let (Kind::Message(type_), Some(to)) = (stanza.kind, &stanza.to) else {
             return stanza.kind.is_request();
         };
-        match self.destination(type_, to, stanza, io) {
+        let to = account.own(to).map_or_else(|| account.to_jid(), Awake::cloned);
+        match self.destination(type_, &to, stanza, io) {
             Disposition::Bounce(_) => true,
             Disposition::Ignore => false,
             Disposition::Deliver(_) | Disposition::Store => lateness(stanza) != Lateness::Pointless,
@@ -420,12 +421,8 @@ impl Engine {
     }
 
     /// Delivers stored messages to another resource, if one takes them.
-    pub(crate) fn offer_stored(&mut self, transaction: &mut Transaction, account: &BareJid) {
-        let mut indexes = self
-            .sessions
-            .of_account(Awake::admitted(account.as_str()))
-            .iter()
-            .copied();
+    pub(crate) fn offer_stored(&mut self, transaction: &mut Transaction, account: &Awake<BareJid>) {
+        let mut indexes = self.sessions.of_account(account).iter().copied();
         if let Some(index) = indexes.rfind(|index| self.sessions.is(*index, Session::takes_bare)) {
             self.expect_stored(transaction, index);
         }

@@ -20,11 +20,11 @@ impl<H: Hooks> Router<'_, H> {
     pub(crate) fn make_room_for_session(
         &mut self,
         transaction: &mut Transaction,
-        account: &BareJid,
+        account: &Awake<BareJid>,
         io: &mut Io<'_>,
     ) -> bool {
         let max = self.engine.config.limits.sessions_per_account_max;
-        while self.engine.sessions.of_account(Awake::admitted(account.as_str())).len() >= max {
+        while self.engine.sessions.of_account(account).len() >= max {
             let Some(index) = self.session_to_displace(account, io) else {
                 return false;
             };
@@ -36,13 +36,8 @@ impl<H: Hooks> Router<'_, H> {
 
     /// The session that lost its socket first, or else the connected one with the oldest unconfirmed delivery, if that
     /// is older than [`UNCONFIRMED_MAX`].
-    fn session_to_displace(&self, account: &BareJid, io: &Io<'_>) -> Option<SessionIndex> {
-        let indexes = self
-            .engine
-            .sessions
-            .of_account(Awake::admitted(account.as_str()))
-            .iter()
-            .copied();
+    fn session_to_displace(&self, account: &Awake<BareJid>, io: &Io<'_>) -> Option<SessionIndex> {
+        let indexes = self.engine.sessions.of_account(account).iter().copied();
         let earliest = |since: &dyn Fn(&Session) -> Option<u64>| {
             let dated = indexes
                 .clone()

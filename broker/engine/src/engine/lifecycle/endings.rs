@@ -141,16 +141,11 @@ impl<H: Hooks> Router<'_, H> {
     }
 
     /// A device of the account binds or resumes: its former connections end first.
-    pub(crate) fn end_before_login(&mut self, account: &BareJid, io: &mut Io<'_>) {
+    pub(crate) fn end_before_login(&mut self, account: &Awake<BareJid>, io: &mut Io<'_>) {
         if !self.engine.has_endings() {
             return;
         }
-        for index in self
-            .engine
-            .sessions
-            .of_account(Awake::admitted(account.as_str()))
-            .to_vec()
-        {
+        for index in self.engine.sessions.of_account(account).to_vec() {
             if let Some(session) = self.engine.sessions.get(index) {
                 self.end_now(&Subject::Session(session.id), io);
             }

@@ -14,14 +14,14 @@ use crate::engine::account::amp::Rules;
 use crate::engine::account::delivery;
 use crate::engine::account::stored::{is_storable, stored_key};
 use crate::engine::session::{Session, SessionRow, session_key};
-use crate::engine::{Awake, Engine, Io, Loss, SessionIndex, Transaction};
+use crate::engine::{Address, Awake, Engine, Io, Loss, SessionIndex, Transaction};
 use heronry_rows::{Key, Timestamp};
 use heronry_xmpp::jid::{BareJid, Jid};
 use heronry_xmpp::stanza::{Stanza, StanzaError};
 
 impl Engine {
     /// The session that receives stanzas for the bare JID (RFC 6121 §8.5.2.1.1).
-    pub(crate) fn most_available(&self, account: &BareJid) -> Option<SessionIndex> {
+    pub(crate) fn most_available(&self, account: &Awake<impl Address>) -> Option<SessionIndex> {
         delivery::most_available(&self.resources(account))
     }
 
@@ -30,11 +30,11 @@ impl Engine {
     pub(crate) fn hand_over_unconfirmed(
         &mut self,
         transaction: &mut Transaction,
-        account: &BareJid,
+        account: &Awake<BareJid>,
         before: Option<SessionIndex>,
         io: &mut Io<'_>,
     ) -> Option<SessionIndex> {
-        let indexes = self.sessions.of_account(Awake::admitted(account.as_str())).to_vec();
+        let indexes = self.sessions.of_account(account).to_vec();
         if indexes.len() < 2 || !(self.alone || self.feature_level >= crate::levels::HANDOVER) {
             return None;
         }
@@ -134,7 +134,7 @@ impl Engine {
         at: Timestamp,
         io: &mut Io<'_>,
     ) -> bool {
-        let account = session.full.bare();
+        let account = session.account();
         if !is_handed_over(stanza) {
             return self.undelivered(transaction, &account, stanza, at, io);
         }
@@ -159,7 +159,7 @@ impl Engine {
         let Some(session) = self.sessions.get(index) else {
             return false;
         };
-        let successor = self.most_available(&session.full.bare());
+        let successor = self.most_available(&session.awake());
         let successor = successor.and_then(|index| self.sessions.get(index));
         successor.is_some_and(|successor| successor.id > session.id)
     }

@@ -103,7 +103,7 @@ impl<H: Hooks> Router<'_, H> {
         &mut self,
         edge: EdgeId,
         conn: Conn,
-        account: &BareJid,
+        account: &Awake<BareJid>,
         version: u64,
         wanted: &Wanted<'_>,
         io: &mut Io<'_>,
@@ -161,13 +161,8 @@ impl<H: Hooks> Router<'_, H> {
         Some(managed)
     }
 
-    fn bound_already(&self, edge: EdgeId, conn: Conn, account: &BareJid) -> Option<SessionIndex> {
-        let mut indexes = self
-            .engine
-            .sessions
-            .of_account(Awake::admitted(account.as_str()))
-            .iter()
-            .copied();
+    fn bound_already(&self, edge: EdgeId, conn: Conn, account: &Awake<BareJid>) -> Option<SessionIndex> {
+        let mut indexes = self.engine.sessions.of_account(account).iter().copied();
         let is_at_conn = |session: &Session| session.edge == edge && session.conn == conn;
         indexes.find(|index| self.engine.sessions.is(*index, is_at_conn))
     }
@@ -178,7 +173,7 @@ impl<H: Hooks> Router<'_, H> {
         transaction: &mut Transaction,
         edge: EdgeId,
         conn: Conn,
-        account: &BareJid,
+        account: &Awake<BareJid>,
         version: u64,
         wanted: &Wanted<'_>,
         io: &mut Io<'_>,
@@ -205,10 +200,7 @@ impl<H: Hooks> Router<'_, H> {
                 .map_err(|_| StanzaError::bad_request())?,
             None => self.generated(account, io)?,
         };
-        let former = self
-            .engine
-            .sessions
-            .of_resource(Awake::admitted(account.as_str()), full.resource());
+        let former = self.engine.sessions.of_resource(account, full.resource());
         let takes_over = former.is_some_and(|former| self.engine.sessions.is(former, Session::is_attached))
             && (wanted.own || self.engine.config.conflict != Conflict::Rename);
         if !takes_over {
@@ -265,7 +257,7 @@ impl<H: Hooks> Router<'_, H> {
         transaction.put(session_key(account, id), &session.row());
         if self.engine.feature_level >= crate::levels::LAST_LOGIN && !is_domain && !is_anonymous(account) {
             let at = self.engine.stamp(io).0;
-            let client = (account, Some(session.full.resource()));
+            let client = (&**account, Some(session.full.resource()));
             let contact = Contact::new(at, wanted.remote, wanted.grant);
             let (clients, besides) = (self.hooks.client_index(), session.full.as_str());
             let others = crate::engine::OtherSessions { clients, besides };

@@ -9,7 +9,7 @@ use crate::browse::{Browse, Browsed, Browsing};
 use crate::devices::{Found, Remote, Search};
 use crate::engine::account::commands::administration::last_login::{self, LastLoginRow};
 use crate::engine::hooks::{ClientIndex, Clients, Nodes};
-use crate::engine::{Administered, Awake, Effect, Hooks, Io, Lane, Router, Service as _, SessionInfo, Transaction};
+use crate::engine::{Administered, Effect, Hooks, Io, Lane, Router, Service as _, SessionInfo, Transaction};
 use crate::identity::Identity;
 use crate::levels;
 use heronry_xmpp::jid::{BareJid, FullJid};
@@ -219,10 +219,10 @@ impl<H: Hooks> Router<'_, H> {
         match question {
             Inspect::Session(full) => {
                 if let Ok(full) = FullJid::parse(&full) {
-                    let index = self
-                        .engine
-                        .sessions
-                        .of_resource(Awake::admitted(full.bare_str()), full.resource());
+                    let Some(awake) = self.engine.if_awake(&full, io) else {
+                        return self.answer_inspection(ticket, Administered::Unavailable, io);
+                    };
+                    let index = self.engine.sessions.of_resource(&awake, full.resource());
                     let session = index.and_then(|index| self.engine.sessions.get(index));
                     findings.conn = session.filter(|found| found.is_attached()).map(|found| found.conn.0);
                     findings.oldest_unconfirmed = session.and_then(|found| found.outbound.oldest()).map(|at| at.0);
@@ -256,8 +256,8 @@ impl<H: Hooks> Router<'_, H> {
                 return self.answer_inspection(ticket, result, io);
             }
             Inspect::SessionsAt(full) => {
-                let sessions = self.sessions_at(&full, io);
-                return self.answer_inspection(ticket, Administered::Sessions { sessions, next: None }, io);
+                let result = self.sessions_at(&full, io).unwrap_or(Administered::Unavailable);
+                return self.answer_inspection(ticket, result, io);
             }
             Inspect::Subscriptions(account) => {
                 if let Ok(account) = BareJid::parse(&account) {
@@ -293,19 +293,18 @@ impl<H: Hooks> Router<'_, H> {
         })))
     }
 
-    fn sessions_at(&self, full: &str, io: &Io<'_>) -> Vec<SessionInfo> {
+    fn sessions_at(&self, full: &str, io: &Io<'_>) -> Option<Administered> {
         let (sessions, (account, resource)) = (&self.engine.sessions, full.split_once('/').unwrap_or_default());
-        let of_xmpp = sessions
-            .of_resource(Awake::admitted(account), resource)
-            .and_then(|index| sessions.get(index));
+        let of_xmpp = match BareJid::parse(account) {
+            Ok(account) => sessions.of_resource(&self.engine.if_awake(account, io)?, resource),
+            Err(_) => None,
+        };
+        let of_xmpp = of_xmpp.and_then(|index| sessions.get(index)).map(SessionInfo::from);
         let of_mqtt = self
             .hooks
             .client_index()
             .listed(self.engine, full, (0, usize::from(!resource.is_empty())), io);
-        of_xmpp
-            .map(SessionInfo::from)
-            .into_iter()
-            .chain(of_mqtt.unwrap_or_default())
-            .collect()
+        let sessions = of_xmpp.into_iter().chain(of_mqtt.unwrap_or_default()).collect();
+        Some(Administered::Sessions { sessions, next: None })
     }
 }

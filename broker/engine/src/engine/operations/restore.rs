@@ -190,9 +190,14 @@ impl<H: Hooks> Router<'_, H> {
     ) -> Result<Administered, RowsError> {
         let looked = self.look_at_restore(backup, io)?;
         if looked == Administered::Restoring(Phase::Belongings) {
+            if let Some(gateways) = self.engine.config.gateway_account() {
+                let Some(gateways) = self.engine.if_awake(gateways, io) else {
+                    return Ok(Administered::Unavailable);
+                };
+                self.end_gateway_sessions(transaction, &gateways, io);
+            }
             self.engine.clock = self.engine.clock.max(at.0);
             self.note_restore(transaction, backup, Phase::Belongings);
-            self.end_gateway_sessions(transaction, io);
         }
         Ok(looked)
     }

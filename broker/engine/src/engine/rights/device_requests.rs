@@ -135,7 +135,7 @@ impl<H: Hooks> Router<'_, H> {
                 }
             }
         }
-        let identity = engine.identity_at(&device, io)?;
+        let identity = engine.identity_at(&engine.if_awake(device.clone(), io).ok_or(Denial::Unreadable)?, io)?;
         let target = Target::Arriving {
             to: &Party::at(&device, identity.as_deref()).blocking(engine.has_block_list(&request.device, io)),
             label: None,

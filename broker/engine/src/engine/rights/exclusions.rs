@@ -14,7 +14,7 @@ use prost::Message;
 use super::accounts::{DIGEST_BYTES, digest};
 use super::facts::Source;
 use super::{Accounts, Facts};
-use crate::engine::{Awake, Engine, Io, Transaction};
+use crate::engine::{Engine, Io, Transaction};
 use crate::rows::{damaged_row, read_row};
 use crate::tables::{OwnSlot, Table, shard_key};
 use heronry_rows::{Key, Rows, RowsError};
@@ -302,7 +302,11 @@ impl Engine {
 
     /// Whether the account of an address has stanzas that are stored, queued or not acknowledged.
     fn has_waiting_stanzas(&self, transaction: &mut Transaction, jid: &Jid, io: &Io<'_>) -> bool {
-        let indexes = self.sessions.of_account(Awake::admitted(jid.bare_str())).iter();
+        // The queues of an account that sleeps are not known.
+        let Some(awake) = self.if_awake(jid, io) else {
+            return true;
+        };
+        let indexes = self.sessions.of_account(&awake).iter();
         let mut sessions = indexes.filter_map(|index| self.sessions.get(*index));
         sessions.any(|session| session.drain.is_some() || session.outbound.bytes() > 0)
             || self.stored_count(transaction, &jid.to_bare(), io).messages > 0

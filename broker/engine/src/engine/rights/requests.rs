@@ -82,7 +82,8 @@ impl Engine {
         } else if self.config.iq_from_strangers == IqFromStrangers::Deliver {
             "`delivery.iq_from_strangers` is `deliver`".to_owned()
         } else {
-            self.explain_directed_presence(&sender, to.account)
+            let recipient = self.if_awake(recipient, io).ok_or(Denial::Unreadable)?;
+            self.explain_directed_presence(&sender, &recipient)
                 .ok_or(Denial::Stranger)?
         };
         Ok((Verdict::Ungoverned, exemption))
@@ -90,21 +91,18 @@ impl Engine {
 
     /// The directed presence (RFC 6121 §4.6) by which a session of an account admits a sender, as a clause. A bare JID
     /// stands for any of its clients.
-    fn explain_directed_presence(&self, sender: &Jid, account: &str) -> Option<String> {
+    fn explain_directed_presence(&self, sender: &Jid, account: &Awake<Jid>) -> Option<String> {
         let is_sender =
             |to: &&Jid| to.bare_str() == sender.bare_str() && (to.is_bare() || sender.is_bare() || *to == sender);
-        self.sessions
-            .of_account(Awake::admitted(account))
-            .iter()
-            .find_map(|index| {
-                let session = self.sessions.get(*index)?;
-                let to = session.flags.as_ref()?.directed.iter().find(is_sender)?;
-                let whose = if to.is_bare() {
-                    ""
-                } else {
-                    ", which admits only that client"
-                };
-                Some(format!("{} has sent directed presence to {to}{whose}", session.full))
-            })
+        self.sessions.of_account(account).iter().find_map(|index| {
+            let session = self.sessions.get(*index)?;
+            let to = session.flags.as_ref()?.directed.iter().find(is_sender)?;
+            let whose = if to.is_bare() {
+                ""
+            } else {
+                ", which admits only that client"
+            };
+            Some(format!("{} has sent directed presence to {to}{whose}", session.full))
+        })
     }
 }

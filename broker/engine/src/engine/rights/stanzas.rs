@@ -168,7 +168,7 @@ impl Engine {
     /// The denial.
     pub fn may_deliver_to<'a>(
         &self,
-        to: &'a Jid,
+        to: &'a Awake<Jid>,
         revealed: &Revealed<'a>,
         io: &mut Io<'_>,
     ) -> Result<ReadPermit<'a, &'a Stanza>, Denial> {
@@ -243,7 +243,7 @@ impl Engine {
     pub(in crate::engine) fn may_arrive<'a>(
         &self,
         forward: &'a Forward,
-        (to, is_for_service): (&'a Jid, bool),
+        (to, is_for_service): (&'a Awake<Jid>, bool),
         io: &mut Io<'_>,
     ) -> Result<WritePermit<'a, &'a Forward>, Denial> {
         let (stanza, config) = (&*forward.stanza, &*self.config);
@@ -282,7 +282,7 @@ impl Engine {
 
     /// An error message with nothing but its condition, if access rules would refuse its sender a message to this address.
     /// Nothing is recorded, since it is still delivered.
-    pub(in crate::engine) fn bare_error(&self, forward: &Forward, to: &Jid, io: &Io<'_>) -> Option<Stanza> {
+    pub(in crate::engine) fn bare_error(&self, forward: &Forward, to: &Awake<Jid>, io: &Io<'_>) -> Option<Stanza> {
         let (stanza, from) = (&forward.stanza, forward.stanza.from.as_ref()?);
         if !stanza.kind.is_error() || !is_governed(&self.config, stanza, from, to) {
             return None;
@@ -317,14 +317,12 @@ impl Engine {
     ///
     /// # Errors
     /// The row cannot be read.
-    pub(crate) fn identity_at(&self, jid: &Jid, io: &Io<'_>) -> Result<SessionIdentity, Denial> {
+    pub(crate) fn identity_at(&self, jid: &Awake<Jid>, io: &Io<'_>) -> Result<SessionIdentity, Denial> {
         if !self.config.is_account(jid) {
             return Ok(SessionIdentity::default());
         }
         let account = jid.to_bare();
-        let addressed = jid
-            .resource()
-            .and_then(|resource| self.sessions.of_resource(Awake::admitted(account.as_str()), resource));
+        let addressed = self.sessions.addressed(jid.by_ref());
         let index = addressed.or_else(|| self.most_available(&account));
         if let Some(session) = index.and_then(|index| self.sessions.get(index)) {
             return Ok(session.identity.clone());

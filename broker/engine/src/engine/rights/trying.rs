@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{Denial, Facts, Party, ReadCheck, Target, check_read, may_write};
 use crate::config::Config;
-use crate::engine::{Engine, Io};
+use crate::engine::{Awake, Engine, Io};
 use crate::policy::{Action, Catalogue, Level};
 use heronry_xmpp::jid::Jid;
 use heronry_xmpp::stanza::Stanza;
@@ -69,7 +69,7 @@ impl Engine {
 
     /// Counts the stanza of a client in its recipient's shard, whether it is delivered or stored.
     #[cold]
-    pub(super) fn count_arrival_in_dry_runs(&self, to: &Jid, stanza: &Stanza, io: &Io<'_>) {
+    pub(super) fn count_arrival_in_dry_runs(&self, to: &Awake<Jid>, stanza: &Stanza, io: &Io<'_>) {
         if let Some(from) = stanza.from.as_ref().filter(|from| self.is_client(from))
             && let Ok(identity) = self.identity_at(to, io)
         {

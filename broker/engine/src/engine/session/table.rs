@@ -8,8 +8,9 @@ use std::time::Duration;
 use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
 
 use crate::engine::session::{Drain, Session};
-use crate::engine::{AllAwake, Awake};
+use crate::engine::{Address, AllAwake, Awake};
 use crate::link::{Conn, EdgeId, Origin, SessionId};
+use heronry_xmpp::jid::Jid;
 
 /// The index of a session in the slab.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -180,13 +181,8 @@ impl Sessions {
 
     /// The sessions of an account, oldest first.
     #[inline]
-    pub fn of_account(&self, account: Awake<'_>) -> &[SessionIndex] {
-        let indexes = self.of_account_if_awake(account.as_str());
-        #[cfg(feature = "testkit")]
-        if let Some(touched) = self.touched.as_ref().filter(|_| indexes.is_empty()) {
-            touched.note_missed(account.as_str());
-        }
-        indexes
+    pub fn of_account(&self, address: &Awake<impl Address>) -> &[SessionIndex] {
+        self.of_account_if_awake(address.account())
     }
 
     /// The same for any account. One that sleeps seems to have no session.
@@ -218,9 +214,15 @@ impl Sessions {
     }
 
     /// The session of an account with this resource.
-    pub fn of_resource(&self, account: Awake<'_>, resource: &str) -> Option<SessionIndex> {
+    pub fn of_resource(&self, account: &Awake<impl Address>, resource: &str) -> Option<SessionIndex> {
         let mut indexes = self.of_account(account).iter().copied();
         indexes.find(|index| self.is(*index, |session| session.full.resource() == resource))
+    }
+
+    /// The session that has this address, which a bare JID never is.
+    #[inline]
+    pub fn addressed(&self, address: Awake<&Jid>) -> Option<SessionIndex> {
+        self.of_resource(&address, address.resource()?)
     }
 
     /// Remembers deliveries that the session's device has confirmed.

@@ -17,7 +17,7 @@ impl<H: Hooks> Router<'_, H> {
     pub(crate) fn carry_out(
         &mut self,
         transaction: &mut Transaction,
-        account: &BareJid,
+        account: &Awake<BareJid>,
         requester: Option<SessionIndex>,
         consequences: Vec<Consequence>,
         io: &mut Io<'_>,
@@ -50,7 +50,7 @@ impl<H: Hooks> Router<'_, H> {
                             .send_presence(transaction, presence, vec![to.clone()], Vec::new(), None, io);
                     }
                     if self.engine.reaches(&to) {
-                        transaction.cause(Effect::WelcomeForeign(account.clone(), to.to_bare()));
+                        transaction.cause(Effect::WelcomeForeign(BareJid::clone(account), to.to_bare()));
                     }
                 }
                 Consequence::Lost(loss, messages) => self.engine.count_loss(loss, account.as_str(), messages, io),
@@ -84,12 +84,7 @@ impl<H: Hooks> Router<'_, H> {
                 Consequence::Registration(effect) => self.engine.enqueue_registration(transaction, *effect, io),
                 Consequence::Blocks(any) => {
                     self.engine.note_blocks(transaction, account, any, io);
-                    for index in self
-                        .engine
-                        .sessions
-                        .of_account(Awake::admitted(account.as_str()))
-                        .to_vec()
-                    {
+                    for index in self.engine.sessions.of_account(account).to_vec() {
                         if let Some(session) = self.engine.sessions.get_mut(index) {
                             session.blocks = any;
                         }
@@ -105,7 +100,7 @@ impl Engine {
     pub(crate) fn push_change(
         &mut self,
         transaction: &mut Transaction,
-        account: &BareJid,
+        account: &Awake<BareJid>,
         requester: Option<SessionIndex>,
         to: Audience,
         change: &Element,
@@ -120,7 +115,7 @@ impl Engine {
     fn address(
         &mut self,
         transaction: &mut Transaction,
-        account: &BareJid,
+        account: &Awake<BareJid>,
         requester: Option<SessionIndex>,
         to: Audience,
         stanza: &Stanza,
@@ -144,12 +139,8 @@ impl Engine {
     }
 
     /// The sessions of an account that are in the audience.
-    pub(crate) fn audience(&self, account: &BareJid, audience: Audience) -> Vec<SessionIndex> {
-        let indexes = self
-            .sessions
-            .of_account(Awake::admitted(account.as_str()))
-            .iter()
-            .copied();
+    pub(crate) fn audience(&self, account: &Awake<BareJid>, audience: Audience) -> Vec<SessionIndex> {
+        let indexes = self.sessions.of_account(account).iter().copied();
         let is_in = |index: &SessionIndex| self.sessions.get(*index).is_some_and(|session| session.is_in(audience));
         indexes.filter(is_in).collect()
     }
@@ -178,8 +169,8 @@ impl Engine {
     }
 
     /// The presence of each available resource of an account.
-    pub(crate) fn shown_by(&self, account: &BareJid) -> Vec<(SessionIndex, Arc<Stanza>)> {
-        let indexes = self.sessions.of_account(Awake::admitted(account.as_str())).iter();
+    pub(crate) fn shown_by(&self, account: &Awake<BareJid>) -> Vec<(SessionIndex, Arc<Stanza>)> {
+        let indexes = self.sessions.of_account(account).iter();
         indexes
             .filter_map(|index| Some((*index, Arc::clone(self.sessions.get(*index)?.presence.as_ref()?))))
             .collect()

@@ -334,7 +334,7 @@ impl Engine {
         awaited: Option<(Receipt, u64)>,
         io: &mut Io<'_>,
     ) {
-        let Some(account) = self.sessions.get(index).map(|session| session.full.bare()) else {
+        let Some(account) = self.sessions.get(index).map(|session| session.account()) else {
             return;
         };
         let text = "the client does not keep up (limits.shard.session_queue_bytes_max)";

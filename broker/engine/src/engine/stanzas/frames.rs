@@ -9,7 +9,7 @@ use crate::engine::account::{amp, anonymous, commands, multicast, roster};
 use crate::engine::hooks::{Archives, Nodes};
 use crate::engine::rights::Party;
 use crate::engine::session::{Numbered, Receipt};
-use crate::engine::{Effect, Engine, Hooks, Io, RefusalReason, Router, Service, SessionIndex, Transaction};
+use crate::engine::{Awake, Effect, Engine, Hooks, Io, RefusalReason, Router, Service, SessionIndex, Transaction};
 use crate::feature::{self, Consequence, Target};
 use crate::link::{Forward, Origin, SessionId, ShardId};
 use heronry_rows::Write;
@@ -177,7 +177,7 @@ impl<H: Hooks> Router<'_, H> {
         let Some(session) = self.engine.sessions.get(index) else {
             return;
         };
-        let (id, account) = (session.id, session.full.bare());
+        let (id, account) = (session.id, session.account());
         if !stanza.kind.is_request() {
             // RFC 6120 §10.3.3: an unexpected result is ignored.
             let mut transaction = Transaction::of(&account);
@@ -294,7 +294,7 @@ impl Engine {
     pub fn evaluate(
         &mut self,
         origin: &Jid,
-        account: &BareJid,
+        account: &Awake<BareJid>,
         target: Target,
         request: &Stanza,
         io: &mut Io<'_>,

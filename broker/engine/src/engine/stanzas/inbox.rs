@@ -14,7 +14,7 @@ use crate::engine::hooks::{Clients, Nodes};
 use crate::engine::rights::{Denial, DeviceRequest, WritePermit};
 use crate::engine::session::Receipt;
 use crate::engine::{
-    Awake, Effect, Engine, Event, Hooks, Io, Output, RefusalReason, Router, Service, SessionIndex, Transaction,
+    Address, Awake, Effect, Engine, Event, Hooks, Io, Output, RefusalReason, Router, Service, SessionIndex, Transaction,
 };
 use crate::feature::{self, Target};
 use crate::link::{Forward, Origin, ShardId};
@@ -32,8 +32,8 @@ const NOT_STORED: (Cause, &str) = (
 );
 
 impl<H: Hooks> Router<'_, H> {
-    /// Evaluates a stanza for an entity of this shard, sent by a session of shard `from`.
-    pub(crate) fn forwarded(&mut self, from: ShardId, mut forward: Forward, io: &mut Io<'_>) {
+    /// Evaluates a stanza for an entity of this shard, sent by a session of shard `from`. `to` is the address in the stanza.
+    pub(crate) fn forwarded(&mut self, from: ShardId, to: Option<Awake<Jid>>, mut forward: Forward, io: &mut Io<'_>) {
         let receipt = Engine::receipt(from, &forward);
         if self.shed(receipt, &forward, io) {
             return;
@@ -42,7 +42,7 @@ impl<H: Hooks> Router<'_, H> {
             self.clients().relay(receipt, forward, io);
             return self.perform_ready(io);
         }
-        let Some(to) = forward.stanza.to.clone() else { return };
+        let Some(to) = to else { return };
         if DeviceRequest::is_asked_by(&forward.stanza, &self.engine.config) {
             self.answer_about_request(receipt, forward, io);
             return self.perform_ready(io);
@@ -129,7 +129,7 @@ impl<H: Hooks> Router<'_, H> {
         &mut self,
         transaction: &mut Transaction,
         kind: MessageType,
-        to: &Jid,
+        to: &Awake<Jid>,
         permit: &WritePermit<'_, &Forward>,
         receipt: Receipt,
         io: &mut Io<'_>,
@@ -207,7 +207,7 @@ impl<H: Hooks> Router<'_, H> {
         &mut self,
         transaction: &mut Transaction,
         from: &Jid,
-        to: &Jid,
+        to: &Awake<Jid>,
         stanza: &Stanza,
         io: &mut Io<'_>,
     ) -> Vec<Arc<Stanza>> {
@@ -254,7 +254,7 @@ impl<H: Hooks> Router<'_, H> {
         &mut self,
         transaction: &mut Transaction,
         kind: PresenceType,
-        to: &Jid,
+        to: &Awake<Jid>,
         permit: &WritePermit<'_, &Forward>,
         receipt: Receipt,
         io: &mut Io<'_>,
@@ -296,7 +296,7 @@ impl<H: Hooks> Router<'_, H> {
         &mut self,
         transaction: &mut Transaction,
         kind: IqType,
-        to: &Jid,
+        to: &Awake<Jid>,
         permit: &WritePermit<'_, &Forward>,
         receipt: Receipt,
         io: &mut Io<'_>,
@@ -308,10 +308,7 @@ impl<H: Hooks> Router<'_, H> {
         let Some(resource) = to.resource() else {
             return self.request_to_account(transaction, &account, request, forward, receipt, io);
         };
-        let addressed = self
-            .engine
-            .sessions
-            .of_resource(Awake::admitted(account.as_str()), resource);
+        let addressed = self.engine.sessions.of_resource(to, resource);
         // RFC 6121 §8.5.3.1: a resource that takes no request from the sender appears not to exist.
         if request && let Err(why) = self.engine.may_request(addressed, forward, io) {
             self.engine.report_undelivered(stanza, to, why, io);
@@ -348,7 +345,7 @@ impl<H: Hooks> Router<'_, H> {
     fn request_to_account(
         &mut self,
         transaction: &mut Transaction,
-        account: &BareJid,
+        account: &Awake<BareJid>,
         request: bool,
         forward: &Forward,
         receipt: Receipt,
@@ -404,7 +401,7 @@ impl<H: Hooks> Router<'_, H> {
     fn answer_for_unknown_account(
         &mut self,
         sender: &Jid,
-        account: &BareJid,
+        account: &Awake<BareJid>,
         request: &Stanza,
         io: &mut Io<'_>,
     ) -> Stanza {
@@ -419,13 +416,9 @@ impl<H: Hooks> Router<'_, H> {
 
 impl Engine {
     /// Whether a message that MQTT clients have taken goes to XMPP sessions as well. It is not stored for later ones.
-    pub(crate) fn is_also_for_sessions(&self, to: &Jid, disposition: &Disposition<SessionIndex>) -> bool {
-        let is_bound = |resource| {
-            self.sessions
-                .of_resource(Awake::admitted(to.bare_str()), resource)
-                .is_some()
-        };
-        matches!(disposition, Disposition::Deliver(_)) && to.resource().is_none_or(is_bound)
+    pub(crate) fn is_also_for_sessions(&self, to: &Awake<Jid>, disposition: &Disposition<SessionIndex>) -> bool {
+        matches!(disposition, Disposition::Deliver(_))
+            && (to.is_bare() || self.sessions.addressed(to.by_ref()).is_some())
     }
 
     /// Whether an MQTT client of an account of this shard has sent the stanza to a JID. XMPP sessions count from 1, and
@@ -441,17 +434,17 @@ impl Engine {
     pub(crate) fn destination(
         &self,
         kind: MessageType,
-        to: &Jid,
+        to: &Awake<Jid>,
         stanza: &Stanza,
         io: &Io<'_>,
     ) -> Disposition<SessionIndex> {
-        let account = to.to_bare();
-        let disposition = self.dispose(kind, to, &account, io);
+        let disposition = self.dispose(kind, to.by_ref(), io);
         let to_store = match disposition {
             Disposition::Store => true,
             Disposition::Ignore => false,
             Disposition::Deliver(_) | Disposition::Bounce(_) => return disposition,
         };
+        let account = to.to_bare();
         match lateness(stanza) {
             Lateness::Kept if to_store || self.account_exists(&account, io) => Disposition::Store,
             // Errors must not reveal presence to a sender that may not see it.
@@ -472,21 +465,19 @@ impl Engine {
     }
 
     /// The disposition of a message under RFC 6121 §8.5, given the account's current sessions.
-    pub fn dispose(&self, kind: MessageType, to: &Jid, account: &BareJid, io: &Io<'_>) -> Disposition<SessionIndex> {
-        let addressed = to
-            .resource()
-            .and_then(|resource| self.sessions.of_resource(Awake::admitted(account.as_str()), resource));
+    pub fn dispose(&self, kind: MessageType, to: Awake<&Jid>, io: &Io<'_>) -> Disposition<SessionIndex> {
+        let addressed = self.sessions.addressed(to);
         if addressed.is_some() {
             return delivery::message(kind, true, addressed, &[], true);
         }
-        let resources = self.resources(account);
-        let exists = !resources.is_empty() || self.account_exists(account, io);
+        let resources = self.resources(&to);
+        let exists = !resources.is_empty() || self.account_exists(&to.to_bare(), io);
         delivery::message(kind, to.resource().is_some(), addressed, &resources, exists)
     }
 
     /// The resources of an account, as the delivery rules see them.
-    pub(crate) fn resources(&self, account: &BareJid) -> Vec<Resource<SessionIndex>> {
-        let indexes = self.sessions.of_account(Awake::admitted(account.as_str())).iter();
+    pub(crate) fn resources(&self, account: &Awake<impl Address>) -> Vec<Resource<SessionIndex>> {
+        let indexes = self.sessions.of_account(account).iter();
         let resource = |index: &SessionIndex| {
             self.sessions.get(*index).map(|session| Resource {
                 place: *index,

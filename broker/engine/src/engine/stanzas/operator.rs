@@ -57,10 +57,15 @@ impl<H: Hooks> Router<'_, H> {
     /// Commits a message for an account of this shard: to its sessions' queues, or to its offline storage (RFC 6121
     /// §8.5).
     pub(crate) fn operator_sends(&mut self, ticket: u64, message: &Arc<Stanza>, io: &mut Io<'_>) {
-        let Some(to) = &message.to else { return };
+        let Some(to) = message.to.clone() else { return };
+        let Some(to) = &self.engine.if_awake(to, io) else {
+            return self
+                .engine
+                .defer(Effect::Administered(ticket, Administered::Unavailable));
+        };
         let account = to.to_bare();
         let mut transaction = Transaction::of(&account);
-        let disposition = self.engine.dispose(MessageType::Chat, to, &account, io);
+        let disposition = self.engine.dispose(MessageType::Chat, to.by_ref(), io);
         let is_taken = self.clients().take_message(&mut transaction, message, io);
         let result = match disposition {
             _ if is_taken && !self.engine.is_also_for_sessions(to, &disposition) => Administered::Done,

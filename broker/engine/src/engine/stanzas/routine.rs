@@ -8,7 +8,7 @@
 use crate::engine::account::amp;
 use crate::engine::hooks::{Archives, ClientIndex};
 use crate::engine::session::Session;
-use crate::engine::{Awake, Engine, Hooks};
+use crate::engine::{Address, Awake, Engine, Hooks};
 use crate::link::{SessionId, ToPeer, ToShard};
 use heronry_xmpp::stanza::{Kind, MessageType, Stanza};
 
@@ -67,7 +67,7 @@ impl Engine {
         let Some(to) = &stanza.to else { return false };
         self.config.serves(to.domain())
             && self
-                .sessions_of_account(sender.awake())
+                .sessions_of_account(&sender.awake())
                 .all(|session| self.is_plain::<H::Archives>(session, stanza))
             && (self.config.shard_of(to.bare_str()) != self.id || self.is_routine_to_receive(hooks, stanza))
     }
@@ -106,7 +106,10 @@ impl Engine {
 
     /// The sessions of an account, each of which may get a carbon copy.
     #[inline]
-    pub(crate) fn sessions_of_account(&self, account: Awake<'_>) -> impl Iterator<Item = &Session> {
+    pub(crate) fn sessions_of_account<A: Address>(
+        &self,
+        account: &Awake<A>,
+    ) -> impl Iterator<Item = &Session> + use<'_, A> {
         self.sessions
             .of_account(account)
             .iter()

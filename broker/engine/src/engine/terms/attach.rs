@@ -12,7 +12,7 @@ use super::waking::{Found, State};
 use crate::engine::hooks::ClientIndex;
 use crate::engine::lifecycle::endings::Subject;
 use crate::engine::lifecycle::sweeps::Lost;
-use crate::engine::{Engine, Hooks, Io, Limits, Output, Router};
+use crate::engine::{Awake, Engine, Hooks, Io, Limits, Output, Router};
 use crate::link::{Attachment, Call, Conn, EdgeId, Lazy, SessionId, Term, ToEdge};
 use heronry_xmpp::stream::StreamError;
 
@@ -169,7 +169,7 @@ impl<H: Hooks> Router<'_, H> {
                 }
                 takeover.settle(session, State::Attached(attachment));
             }
-            _ if is_leading => self.admit_to(Some(account.as_str()), Work::Stale(edge, attachment), io),
+            _ if is_leading => self.evaluate_work(Work::Stale(edge, attachment), io),
             _ => {
                 if let Some(work) = engine.queue_work(account.as_str(), Work::Stale(edge, attachment)) {
                     engine.queue_after_pass(work);
@@ -179,10 +179,15 @@ impl<H: Hooks> Router<'_, H> {
         self.engine.connections_gone(edge, &[conn], io);
     }
 
-    /// Takes an attachment for an account that is awake. A session that its edge no longer owns has ended or moved, so the
+    /// Takes an attachment once its account is awake. A session that its edge no longer owns has ended or moved, so the
     /// connection is closed.
     pub(crate) fn attach_late(&mut self, edge: EdgeId, attachment: Attachment, io: &mut Io<'_>) {
-        let (session, conn) = (attachment.session, attachment.conn);
+        let (session, conn, name) = (attachment.session, attachment.conn, attachment.full.bare());
+        let Some(account) = self.engine.woken(&name, io).map(Awake::cloned) else {
+            return self
+                .engine
+                .wait_for(name.as_str(), Work::Stale(edge, Box::new(attachment)));
+        };
         self.end_now(&Subject::Session(session), io);
         let sessions = &self.engine.sessions;
         if sessions.at(session, edge, conn).is_some() {
@@ -199,7 +204,7 @@ impl<H: Hooks> Router<'_, H> {
         match self.lost_at(session, edge, conn) {
             // The device can resume the session.
             Some(index) => self.recover(index, attachment, io),
-            None if index.is_none() => self.left_at_edge(&attachment.full, attachment.unreleased, io),
+            None if index.is_none() => self.left_at_edge(&account, attachment.unreleased, io),
             None => {}
         }
     }

@@ -17,7 +17,7 @@ use crate::engine::session::{Queued, Session};
 use crate::engine::{Awake, BatchNo, Engine, Hooks, Io, Role, Router, SessionIndex, Sessions, Transaction};
 use crate::failure_domains::FailureDomains;
 use crate::link::{Attachment, Delivery, EdgeId, Knowledge, NodeId, Origin, SessionId, Term, ToReplica, UnderWay};
-use heronry_xmpp::jid::FullJid;
+use heronry_xmpp::jid::BareJid;
 
 /// Approximate bytes of stanzas in one part of a report to a successor.
 const PART_BYTES: usize = 128 << 10;
@@ -35,7 +35,7 @@ pub(crate) struct CarriedOver {
     successor: Option<(EdgeId, Term)>,
     /// Sessions that ended or were lost at the beginning of this term because their edge did not attach. A former
     /// leader may still report deliveries for them.
-    lost: HashMap<SessionId, FullJid>,
+    lost: HashMap<SessionId, Awake<BareJid>>,
     /// The rounds in which this replica led, the last one first. One that has ended early has not woken all sessions.
     rounds: VecDeque<Round>,
 }
@@ -191,7 +191,7 @@ impl Engine {
             session.outbound.restore(delivery);
         }
         if !self.alone {
-            self.carried_over.lost.insert(session.id, session.full.clone());
+            self.carried_over.lost.insert(session.id, session.account());
         }
     }
 }
@@ -251,7 +251,7 @@ impl<H: Hooks> Router<'_, H> {
         }
         for UnderWay { session, deliveries } in sessions {
             self.end_now(&Subject::Session(session), io);
-            let Some(full) = self.engine.carried_over.lost.remove(&session) else {
+            let Some(account) = self.engine.carried_over.lost.remove(&session) else {
                 if self.engine.may_sleep(session) {
                     self.engine.carried_over.add(UnderWay { session, deliveries });
                 }
@@ -263,7 +263,7 @@ impl<H: Hooks> Router<'_, H> {
                 }
                 // The attachment that recovered the session included these deliveries.
                 Some(_) => {}
-                None => self.left_at_edge(&full, deliveries, io),
+                None => self.left_at_edge(&account, deliveries, io),
             }
         }
         match &mut self.engine.takeover {
@@ -280,18 +280,17 @@ impl<H: Hooks> Router<'_, H> {
 
     /// Takes stanzas that an edge still holds for a session that has ended without it. They are treated as undelivered,
     /// unless they are noted as executed, or their sender has repeated them to a later session.
-    pub(crate) fn left_at_edge(&mut self, full: &FullJid, unreleased: Vec<Delivery>, io: &mut Io<'_>) {
-        let account = full.bare();
+    pub(crate) fn left_at_edge(&mut self, account: &Awake<BareJid>, unreleased: Vec<Delivery>, io: &mut Io<'_>) {
         let sessions = &self.engine.sessions;
         let is_repeated = |origin| {
-            let mut others = sessions.of_account(Awake::admitted(account.as_str())).iter();
+            let mut others = sessions.of_account(account).iter();
             others.any(|index| sessions.is(*index, |session| session.has_had(origin)))
         };
         let unattended: Vec<Delivery> = unreleased
             .into_iter()
             .filter(|delivery| !is_repeated(delivery.origin))
             .filter(|delivery| match delivery.origin {
-                Origin::Frame { session, frame } => self.engine.executed(&account, session, frame, io).is_none(),
+                Origin::Frame { session, frame } => self.engine.executed(account, session, frame, io).is_none(),
                 // An answer is only for the ended session, a stanza with a row is delivered from that row, and a
                 // notification with a serial is never stored.
                 Origin::Answer { .. } | Origin::Stored { .. } | Origin::Notification(_) | Origin::None => false,
@@ -300,17 +299,17 @@ impl<H: Hooks> Router<'_, H> {
         if unattended.is_empty() {
             return;
         }
-        let mut transaction = Transaction::of(&account);
+        let mut transaction = Transaction::of(account);
         let origins = unattended.iter().map(|delivery| delivery.origin);
-        self.engine.note_delivered(&mut transaction, &account, origins, io);
+        self.engine.note_delivered(&mut transaction, account, origins, io);
         let mut stored = false;
         for delivery in &unattended {
             stored |= self
                 .engine
-                .undelivered(&mut transaction, &account, &delivery.stanza, delivery.at, io);
+                .undelivered(&mut transaction, account, &delivery.stanza, delivery.at, io);
         }
         if stored {
-            self.engine.offer_stored(&mut transaction, &account);
+            self.engine.offer_stored(&mut transaction, account);
         }
         self.finish(transaction, io);
     }

@@ -10,7 +10,7 @@ use prost::Message;
 use crate::devices::Cause;
 use crate::engine::account::stored::{stamp_of, stored_key, stored_prefix};
 use crate::engine::session::{Item, QueueRow, Session, WAITING, queue_key, queue_prefix};
-use crate::engine::{Hooks, Io, Router, SessionIndex, Transaction};
+use crate::engine::{Awake, Hooks, Io, Router, SessionIndex, Transaction};
 use crate::identity::LoginGrant;
 use crate::link::{Attachment, Binding, Conn, Delivery, EdgeId, Origin, ResumeRefused, SessionId, ToEdge};
 use heronry_rows::{Key, Value};
@@ -25,7 +25,7 @@ const MATCHED_MAX: usize = 256;
 pub(crate) struct Resumption {
     pub(crate) edge: EdgeId,
     pub(crate) conn: Conn,
-    pub(crate) account: BareJid,
+    pub(crate) account: Awake<BareJid>,
     pub(crate) version: u64,
     pub(crate) previd: Box<str>,
     pub(crate) h: u32,

@@ -169,8 +169,6 @@ impl<H: Hooks> Router<'_, H> {
 
     /// Puts the sessions of an account into memory, and does the work that former terms have left for them.
     fn take_up(&mut self, account: &BareJid, sessions: Vec<Found>, io: &mut Io<'_>) {
-        #[cfg(feature = "testkit")]
-        self.engine.check_not_missed(account.as_str());
         let row = self.engine.account(account, io).ok().flatten().unwrap_or_default();
         let inserted = Vec::from_iter(sessions.into_iter().filter_map(|it| self.insert_found(it, &row, io)));
         for (index, _) in &inserted {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use crate::engine::hooks::Nodes;
 use crate::engine::{Administer, Effect, Engine, Hooks, Io, PendingBroadcast, RefusalReason, Router};
+use crate::link::pubsub::PubsubEffect;
 use crate::link::{
     Attachment, Durable, EdgeId, Forward, LastItemsRequest, PresenceBroadcast, SessionId, ShardId, ToPeer, ToShard,
 };
@@ -53,6 +54,11 @@ fn account_of(effect: &Durable) -> Option<&str> {
         Durable::Stanza(stanza) => stanza.to.as_ref().map(Jid::bare_str),
         Durable::Registration(effect) => Some(&effect.to),
         Durable::Exclusion(exclusion) => exclusion.subscriber.split('/').next().filter(|it| !it.is_empty()),
+        // A subscription without digests sends the pending one.
+        Durable::Pubsub(effect) => match &**effect {
+            PubsubEffect::Follow { jid, .. } => Some(jid.bare_str()),
+            _ => None,
+        },
         _ => None,
     }
 }
@@ -69,6 +75,12 @@ impl Engine {
         waiting.work.push_back(work);
         takeover.works += 1;
         None
+    }
+
+    /// Queues work for an account that has begun to wake, and is not awake.
+    pub(crate) fn wait_for(&mut self, account: &str, work: Work) {
+        let unqueued = self.queue_work(account, work);
+        debug_assert!(unqueued.is_none(), "{account} does not wake");
     }
 
     /// Queues work until all accounts are awake.
@@ -89,8 +101,6 @@ impl<H: Hooks> Router<'_, H> {
     #[cold]
     pub(crate) fn admit_from_edge(&mut self, edge: EdgeId, message: ToShard, io: &mut Io<'_>) {
         let account: Option<Arc<str>> = match &message {
-            ToShard::Bind { account, .. } => Some(account.as_str().into()),
-            ToShard::Resume { account, .. } => Some(account.as_str().into()),
             ToShard::Admit { admission, .. } => Some(admission.account.as_str().into()),
             ToShard::Enable { session, .. }
             | ToShard::Submit { session, .. }
@@ -101,7 +111,11 @@ impl<H: Hooks> Router<'_, H> {
             }
             _ => None,
         };
-        self.admit_to(account.as_deref(), Work::Edge(edge, Box::new(message)), io);
+        let work = Work::Edge(edge, Box::new(message));
+        match account {
+            Some(account) if !self.engine.wake_account(&account, io) => self.engine.wait_for(&account, work),
+            _ => self.evaluate_work(work, io),
+        }
     }
 
     /// Takes work from a shard, which may be this one, while accounts may sleep.
@@ -113,7 +127,7 @@ impl<H: Hooks> Router<'_, H> {
                 takeover.lanes.entry(from).or_default().push_back(work);
                 takeover.works += 1;
             }
-            _ => self.admit_in_turn(work, io),
+            _ => self.evaluate_work(work, io),
         }
     }
 
@@ -135,52 +149,48 @@ impl<H: Hooks> Router<'_, H> {
             }
             takeover.works -= 1;
             takeover.lanes.retain(|_, lane| !lane.is_empty());
-            self.admit_in_turn(work, io);
+            self.evaluate_work(work, io);
             return true;
         }
         false
     }
 
-    fn admit_in_turn(&mut self, work: Work, io: &mut Io<'_>) {
-        match work {
-            Work::Forward(_, ref forward) => match forward.stanza.to.clone() {
-                // An administrator's order may concern any account.
-                Some(to) if to.local().is_none() && self.engine.config.serves(to.domain()) => {
-                    match self.engine.are_all_awake() {
-                        true => self.evaluate_work(work, io),
-                        false => self.engine.queue_after_pass(work),
-                    }
-                }
-                to => self.admit_to(to.as_ref().map(Jid::bare_str), work, io),
-            },
-            Work::Presence(broadcast, broadcaster) => self.admit_presence(broadcast, broadcaster, io),
-            work => self.evaluate_work(work, io),
-        }
-    }
-
-    /// Evaluates work now if its account is awake, and queues it otherwise.
-    pub(super) fn admit_to(&mut self, account: Option<&str>, work: Work, io: &mut Io<'_>) {
-        let work = match account {
-            Some(account) if !self.engine.wake_account(account, io) => self.engine.queue_work(account, work),
-            _ => Some(work),
+    /// Evaluates a stanza if its recipient is awake, and queues it otherwise.
+    fn admit_forward(&mut self, from: ShardId, forward: Box<Forward>, io: &mut Io<'_>) {
+        let Some(to) = forward.stanza.to.clone() else {
+            return self.forwarded(from, None, *forward, io);
         };
-        if let Some(work) = work {
-            self.evaluate_work(work, io);
+        // An administrator's order may concern any account.
+        if to.local().is_none() && self.engine.config.serves(to.domain()) && !self.engine.are_all_awake() {
+            return self.engine.queue_after_pass(Work::Forward(from, forward));
+        }
+        match self.engine.woken(&to, io) {
+            Some(to) => self.forwarded(from, Some(to.cloned()), *forward, io),
+            None => self.engine.wait_for(to.bare_str(), Work::Forward(from, forward)),
         }
     }
 
     /// Divides a broadcast: each account that is not awake gets a part of its own.
-    fn admit_presence(&mut self, mut all: Box<PresenceBroadcast>, broadcaster: Arc<Broadcaster>, io: &mut Io<'_>) {
+    fn admit_presence(&mut self, all: &PresenceBroadcast, broadcaster: Arc<Broadcaster>, io: &mut Io<'_>) {
         let engine = &mut *self.engine;
-        let to = Vec::from_iter(all.to.extract_if(.., |to| !engine.wake_account(to.bare_str(), io)));
-        let probes = Vec::from_iter(all.probes.extract_if(.., |it| !engine.wake_account(it.as_str(), io)));
-        let to = to.into_iter().map(|to| (to.to_bare(), vec![to], Vec::new()));
-        let probes = probes.into_iter().map(|it| (it.clone(), Vec::new(), vec![it]));
+        let (mut to, mut probes, mut parts) = (Vec::new(), Vec::new(), Vec::new());
+        for jid in &all.to {
+            match engine.woken(jid, io) {
+                Some(jid) => to.push(jid.cloned()),
+                None => parts.push((jid.to_bare(), vec![jid.clone()], Vec::new())),
+            }
+        }
+        for account in &all.probes {
+            match engine.woken(account, io) {
+                Some(account) => probes.push(account.cloned()),
+                None => parts.push((account.clone(), Vec::new(), vec![account.clone()])),
+            }
+        }
         let works = engine.takeover.as_ref().map_or(0, |it| it.works);
         // No window bounds the presence that this shard sends without waiting for it.
         let is_dropped =
             broadcaster.0 == engine.id && broadcaster.1.is_none() && works >= engine.config.limits.forwards_max;
-        for (account, to, probes) in to.chain(probes) {
+        for (account, to, probes) in parts {
             if is_dropped {
                 io.count_refusal(RefusalReason::ForwardsFull);
                 break;
@@ -191,36 +201,28 @@ impl<H: Hooks> Router<'_, H> {
                 to,
                 probes,
             });
-            engine.queue_work(account.as_str(), Work::Presence(part, Arc::clone(&broadcaster)));
+            engine.wait_for(account.as_str(), Work::Presence(part, Arc::clone(&broadcaster)));
         }
-        self.evaluate_work(Work::Presence(all, broadcaster), io);
+        self.deliver_broadcast(&all.presence, to, probes, io);
+        if let Some(Broadcaster(from, pending)) = Arc::into_inner(broadcaster) {
+            // An earlier step may have left a part at the gate.
+            self.engine.copies.has_held = true;
+            self.acknowledge_broadcast((from, all.number), pending, io);
+        }
     }
 
-    /// Evaluates work whose turn it is.
+    /// Evaluates work whose turn it is, unless it has to wait for an account.
     pub(super) fn evaluate_work(&mut self, work: Work, io: &mut Io<'_>) {
         match work {
-            Work::Edge(edge, message) => {
-                if matches!(*message, ToShard::Bind { .. } | ToShard::Resume { .. }) {
-                    self.engine.claim_edge(edge, io);
-                }
-                self.edge_message(edge, *message, io);
-            }
+            Work::Edge(edge, message) => self.edge_message(edge, *message, io),
             Work::Stale(edge, attachment) => self.attach_late(edge, *attachment, io),
-            Work::Forward(from, forward) => self.forwarded(from, *forward, io),
+            Work::Forward(from, forward) => self.admit_forward(from, forward, io),
             Work::Durable(from, number, done, effect) => self.durable_arrives(from, number, done, effect, io),
-            Work::Presence(broadcast, broadcaster) => {
-                let number = broadcast.number;
-                self.deliver_broadcast(*broadcast, io);
-                if let Some(Broadcaster(from, pending)) = Arc::into_inner(broadcaster) {
-                    // An earlier step may have left a part at the gate.
-                    self.engine.copies.has_held = true;
-                    self.acknowledge_broadcast((from, number), pending, io);
-                }
-            }
+            Work::Presence(broadcast, broadcaster) => self.admit_presence(&broadcast, broadcaster, io),
             Work::LastItems(from, request) => {
                 let accounts = request.accounts.iter().map(BareJid::as_str);
                 match self.engine.wake_accounts(accounts, io).map(str::to_owned) {
-                    Some(account) => drop(self.engine.queue_work(&account, Work::LastItems(from, request))),
+                    Some(account) => self.engine.wait_for(&account, Work::LastItems(from, request)),
                     None => self.nodes().peer_message(from, ToPeer::LastItemsRequest(request), io),
                 }
             }

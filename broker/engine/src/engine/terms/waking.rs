@@ -329,6 +329,12 @@ impl Engine {
         false
     }
 
+    /// Whether an account has sessions that are not in memory.
+    #[cold]
+    pub(super) fn has_sleeping_sessions(&self, account: &str, io: &Io<'_>) -> bool {
+        self.waiting_logins(account).next().is_some() || !self.sleeping_sessions(account, io).is_empty()
+    }
+
     /// The sessions that an account has in its rows and not in memory.
     fn sleeping_sessions(&self, account: &str, io: &Io<'_>) -> Vec<Found> {
         let may_sleep = |it: &&Takeover| {
@@ -407,12 +413,4 @@ fn split_session_key(key: &[u8]) -> Option<(&str, SessionId)> {
     let end = rest.iter().position(|byte| *byte == 0)?;
     let account = std::str::from_utf8(rest.get(..end)?).ok()?;
     Some((account, SessionId::from_bytes(rest.get(end + 1..)?)?))
-}
-
-#[cfg(feature = "testkit")]
-impl Engine {
-    /// Whether an account has sessions that are not in memory.
-    pub(in crate::engine) fn has_sleeping_sessions(&self, account: &str, io: &Io<'_>) -> bool {
-        self.waiting_logins(account).next().is_some() || !self.sleeping_sessions(account, io).is_empty()
-    }
 }

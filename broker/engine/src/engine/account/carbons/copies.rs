@@ -26,11 +26,11 @@ impl Engine {
         if !self.sessions.has_several(session.full.bare_str()) {
             return;
         }
-        let (account, session) = (session.full.bare(), session.id);
+        let (account, session) = (session.account(), session.id);
         let mut excluded = vec![sender];
         // If the message is for the account itself, some resources get the original.
-        let own = stanza.to.as_ref().filter(|to| to.bare_str() == account.as_str());
-        if let Some(Disposition::Deliver(indexes)) = own.map(|to| self.dispose(kind, to, &account, io)) {
+        let own = stanza.to.as_ref().and_then(|to| account.own(to));
+        if let Some(Disposition::Deliver(indexes)) = own.map(|to| self.dispose(kind, to, io)) {
             excluded.extend(indexes);
         }
         let origin = Origin::Frame { session, frame };
@@ -41,7 +41,7 @@ impl Engine {
     pub(crate) fn carbons_of_received(
         &mut self,
         transaction: &mut Transaction,
-        account: &BareJid,
+        account: &Awake<BareJid>,
         indexes: &[SessionIndex],
         forward: &Forward,
         io: &mut Io<'_>,
@@ -53,7 +53,7 @@ impl Engine {
         // A message from one of the account's own resources was copied when it was sent.
         let from = stanza.from.as_ref();
         let own = from.is_some_and(|from| from.bare_str() == account.as_str());
-        if !own && self.sessions.of_account(Awake::admitted(account.as_str())).len() > indexes.len() {
+        if !own && self.sessions.of_account(account).len() > indexes.len() {
             let origin = Origin::Frame { session, frame };
             self.copy(transaction, account, indexes, Direction::Received, origin, stanza, io);
         }
@@ -63,7 +63,7 @@ impl Engine {
     fn copy(
         &mut self,
         transaction: &mut Transaction,
-        account: &BareJid,
+        account: &Awake<BareJid>,
         excluded: &[SessionIndex],
         direction: Direction,
         origin: Origin,

@@ -331,7 +331,7 @@ impl<H: Hooks> Administration<'_, H> {
                     }
                 }
                 for subject in subjects {
-                    self.apply_to_account(&order, &subject, forward.repeat, &mut outcome, io);
+                    self.apply_to_account(&order, &awake.of(subject), forward.repeat, &mut outcome, io);
                 }
             }
         }
@@ -342,18 +342,25 @@ impl<H: Hooks> Administration<'_, H> {
     }
 
     /// Applies the order to one account.
-    fn apply_to_account(&mut self, order: &Order, subject: &Jid, repeat: bool, outcome: &mut Outcome, io: &mut Io<'_>) {
+    fn apply_to_account(
+        &mut self,
+        order: &Order,
+        subject: &Awake<Jid>,
+        repeat: bool,
+        outcome: &mut Outcome,
+        io: &mut Io<'_>,
+    ) {
         let account = subject.to_bare();
         let with_keys = || Account {
-            jid: account.clone(),
+            jid: BareJid::clone(&account),
             keys: order.keys.clone(),
         };
         let request = match order.task {
             Task::AddUser => Administer::Add(with_keys()),
             Task::ChangeUserPassword => Administer::SetKeys(with_keys()),
-            Task::DeleteUser => Administer::Delete(account.clone()),
-            Task::DisableUser => Administer::Disable(account.clone()),
-            Task::ReenableUser => Administer::Enable(account.clone()),
+            Task::DeleteUser => Administer::Delete(BareJid::clone(&account)),
+            Task::DisableUser => Administer::Disable(BareJid::clone(&account)),
+            Task::ReenableUser => Administer::Enable(BareJid::clone(&account)),
             Task::EndUserSession => return self.end_sessions(subject, repeat, outcome, io),
             Task::GetLastLogin => return self.show_last_login(&account, outcome, io),
             Task::GetStatistics => return self.show_statistics(&account, outcome, io),
@@ -381,15 +388,12 @@ impl<H: Hooks> Administration<'_, H> {
     }
 
     /// §4.5: ends all sessions of a bare JID, or the one session of a full JID.
-    fn end_sessions(&mut self, subject: &Jid, repeat: bool, outcome: &mut Outcome, io: &mut Io<'_>) {
+    fn end_sessions(&mut self, subject: &Awake<Jid>, repeat: bool, outcome: &mut Outcome, io: &mut Io<'_>) {
         let account = subject.to_bare();
         let sessions = &self.engine.sessions;
         let indexes = match subject.resource() {
-            Some(resource) => sessions
-                .of_resource(Awake::admitted(account.as_str()), resource)
-                .into_iter()
-                .collect(),
-            None => sessions.of_account(Awake::admitted(account.as_str())).to_vec(),
+            Some(resource) => sessions.of_resource(subject, resource).into_iter().collect(),
+            None => sessions.of_account(subject).to_vec(),
         };
         let has_clients = self.router().clients().end(subject, "ended-by-admin", io);
         if indexes.is_empty() {
@@ -426,7 +430,7 @@ impl<H: Hooks> Administration<'_, H> {
     }
 
     /// §4.10: reports those of the listed statistics that the account's shard knows.
-    fn show_statistics(&self, account: &BareJid, outcome: &mut Outcome, io: &Io<'_>) {
+    fn show_statistics(&self, account: &Awake<BareJid>, outcome: &mut Outcome, io: &Io<'_>) {
         if !self.engine.account_exists(account, io) {
             return outcome.fails(format!("{account} does not exist"));
         }
@@ -437,7 +441,7 @@ impl<H: Hooks> Administration<'_, H> {
         let roster = row.and_then(|row| RosterRow::decode(row).ok()).unwrap_or_default();
         outcome.add_field("accountjids", account.as_str());
         outcome.add_field("rostersize", roster.items.to_string());
-        for session in self.engine.sessions_of_account(Awake::admitted(account.as_str())) {
+        for session in self.engine.sessions_of_account(account) {
             outcome.add_field("onlineresources", session.full.resource());
         }
     }

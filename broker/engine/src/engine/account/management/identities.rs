@@ -3,7 +3,7 @@
 use super::Administered;
 use super::row::key;
 use crate::engine::hooks::{ClientIndex, Clients};
-use crate::engine::{Awake, Hooks, Io, Router, Transaction};
+use crate::engine::{Hooks, Io, Router, Transaction};
 use crate::identity::{IdentityChange, SessionIdentity};
 use crate::policy::SharedRoles;
 use heronry_xmpp::jid::BareJid;
@@ -68,12 +68,8 @@ impl<H: Hooks> Router<'_, H> {
             self.engine.report_identity(transaction, account, identity, io);
         }
         let own = SessionIdentity::of(identity.cloned());
-        for index in self
-            .engine
-            .sessions
-            .of_account(Awake::admitted(account.as_str()))
-            .to_vec()
-        {
+        // A session that sleeps reads the row when it wakes.
+        for index in self.engine.sessions.of_account_if_awake(account.as_str()).to_vec() {
             if let Some(session) = self.engine.sessions.get_mut(index) {
                 session.identity = own.with(session.identity.grant());
             }

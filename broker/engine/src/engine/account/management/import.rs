@@ -226,6 +226,9 @@ impl<H: Hooks> Router<'_, H> {
             Existing::Refuse if is_same && account.has_password() == former.has_password() => Ok(Imported::Kept),
             Existing::Refuse => Ok(Imported::Exists),
             Existing::Replace if !is_same => {
+                let awake = self.engine.if_awake(account.jid.clone(), io);
+                let awake =
+                    awake.ok_or_else(|| RowsError(format!("the sessions of {} are not read yet", account.jid)))?;
                 if gets_password {
                     row = account.password_for(row, self.engine.stamp(io).0);
                 }
@@ -235,9 +238,9 @@ impl<H: Hooks> Router<'_, H> {
                     self.identify_sessions(transaction, &account.jid, &row, io);
                 }
                 if gets_disabled {
-                    self.end_as_disabled(transaction, &account.jid, io);
+                    self.end_as_disabled(transaction, &awake, io);
                 } else if gets_password {
-                    self.end_all(transaction, &account.jid, StreamError::reset(), "password-changed", io);
+                    self.end_all(transaction, &awake, StreamError::reset(), "password-changed", io);
                 }
                 Ok(Imported::Replaced)
             }

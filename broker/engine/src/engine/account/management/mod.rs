@@ -403,10 +403,11 @@ impl<H: Hooks> Router<'_, H> {
         io: &mut Io<'_>,
     ) -> Administered {
         // Requests about many accounts never come here: see `administer`.
-        let Some(account) = request.account().filter(|it| !self.engine.restores(it.domain())) else {
+        let account = request.account().filter(|it| !self.engine.restores(it.domain()));
+        let Some(awake) = account.and_then(|it| self.engine.if_awake(it.clone(), io)) else {
             return Administered::Unavailable;
         };
-        match (self.engine.account(account, io), request) {
+        match (self.engine.account(&awake, io), request) {
             (Err(error), _) => {
                 tracing::error!(%error, "an account cannot be read");
                 Administered::Unavailable
@@ -430,16 +431,16 @@ impl<H: Hooks> Router<'_, H> {
             (Ok(Some(row)), Administer::SetKeys(account)) => {
                 let at = self.engine.stamp(io);
                 transaction.put(key(&account.jid), &row.with_keys(at.0, &account.keys));
-                self.end_all(transaction, &account.jid, StreamError::reset(), "password-changed", io);
+                self.end_all(transaction, &awake, StreamError::reset(), "password-changed", io);
                 Administered::Done
             }
-            (Ok(Some(_)), Administer::Delete(jid)) => self.remove(transaction, &jid, io),
+            (Ok(Some(_)), Administer::Delete(_)) => self.remove(transaction, &awake, io),
             (Ok(Some(row)), Administer::Disable(jid)) => {
                 if !row.disabled {
                     let version = self.engine.stamp(io).0;
                     transaction.put(key(&jid), &row.disable(version));
                     transaction.put_bytes(disabled_key(&jid), Value::new());
-                    self.end_as_disabled(transaction, &jid, io);
+                    self.end_as_disabled(transaction, &awake, io);
                 }
                 Administered::Done
             }
@@ -493,23 +494,18 @@ impl<H: Hooks> Router<'_, H> {
     pub(crate) fn end_all(
         &mut self,
         transaction: &mut Transaction,
-        account: &BareJid,
+        account: &Awake<BareJid>,
         error: StreamError,
         reason: &'static str,
         io: &mut Io<'_>,
     ) {
         self.clients().expel(transaction, account, reason, io);
-        for index in self
-            .engine
-            .sessions
-            .of_account(Awake::admitted(account.as_str()))
-            .to_vec()
-        {
+        for index in self.engine.sessions.of_account(account).to_vec() {
             self.engine.expel(transaction, index, error.clone(), reason, io);
         }
     }
 
-    fn end_as_disabled(&mut self, transaction: &mut Transaction, jid: &BareJid, io: &mut Io<'_>) {
+    fn end_as_disabled(&mut self, transaction: &mut Transaction, jid: &Awake<BareJid>, io: &mut Io<'_>) {
         self.end_all(transaction, jid, StreamError::not_authorized(), "account-disabled", io);
     }
 }
@@ -551,7 +547,7 @@ impl Engine {
         let Some(account) = self.wake_accounts(accounts.into_iter(), io).map(str::to_owned) else {
             return Some(request);
         };
-        self.queue_work(&account, work(request));
+        self.wait_for(&account, work(request));
         None
     }
 

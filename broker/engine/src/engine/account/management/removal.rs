@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::Administered;
 use crate::engine::hooks::Clients;
-use crate::engine::{Hooks, Io, Output, Router, Service, Transaction};
+use crate::engine::{Awake, Hooks, Io, Output, Router, Service, Transaction};
 use crate::tables::{OnRemoval, Table, account_key};
 use heronry_rows::{Rows, Write};
 use heronry_xmpp::jid::BareJid;
@@ -19,8 +19,13 @@ const ROWS: usize = 65_536;
 
 impl<H: Hooks> Router<'_, H> {
     /// Removes the account that the transaction belongs to.
-    pub(crate) fn remove(&mut self, transaction: &mut Transaction, account: &BareJid, io: &mut Io<'_>) -> Administered {
-        self.clients().remove(&account.into(), io);
+    pub(crate) fn remove(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &Awake<BareJid>,
+        io: &mut Io<'_>,
+    ) -> Administered {
+        self.clients().remove(&account.to_jid(), io);
         let error = StreamError::not_authorized();
         self.end_all(transaction, account, error, "account-removed", io);
         if self.services().removing_account(transaction, account, io).is_err() {

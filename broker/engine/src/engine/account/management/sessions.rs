@@ -6,7 +6,7 @@ use super::Administered;
 use crate::engine::account::stored::{StoredCountRow, stored_count_key, stored_prefix};
 use crate::engine::hooks::{ClientIndex, Clients};
 use crate::engine::session::Session;
-use crate::engine::{Awake, Hooks, Io, Loss, Router, Transaction};
+use crate::engine::{Hooks, Io, Loss, Router, Transaction};
 use crate::link::NodeId;
 use heronry_rows::{Rows, RowsError};
 use heronry_xmpp::jid::{BareJid, FullJid};
@@ -104,11 +104,11 @@ impl<H: Hooks> Router<'_, H> {
             let next = self.engine.sessions.is_beyond(end).then_some(from + PAGE).or(clients);
             return Administered::Sessions { sessions, next };
         };
+        let Some(awake) = self.engine.if_awake(account, io) else {
+            return Administered::Unavailable;
+        };
         // The first page has all XMPP sessions, of which an account has few.
-        let of_xmpp = self
-            .engine
-            .sessions_of_account(Awake::admitted(account.as_str()))
-            .filter(|_| from == 0);
+        let of_xmpp = self.engine.sessions_of_account(&awake).filter(|_| from == 0);
         let (mut sessions, next) = page_of_clients(account.as_str(), from);
         sessions.splice(..0, of_xmpp.map(SessionInfo::from));
         Administered::Sessions { sessions, next }
@@ -123,13 +123,12 @@ impl<H: Hooks> Router<'_, H> {
         resource: &str,
         io: &mut Io<'_>,
     ) -> Administered {
+        let Some(awake) = self.engine.if_awake(account, io) else {
+            return Administered::Unavailable;
+        };
         let client = account.with_resource(resource);
         let is_client = client.is_ok_and(|client| self.clients().end(&client.into(), "ended-by-operator", io));
-        let Some(index) = self
-            .engine
-            .sessions
-            .of_resource(Awake::admitted(account.as_str()), resource)
-        else {
+        let Some(index) = self.engine.sessions.of_resource(&awake, resource) else {
             return if is_client {
                 Administered::Done
             } else {

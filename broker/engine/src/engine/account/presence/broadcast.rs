@@ -41,7 +41,7 @@ impl<H: Hooks> Router<'_, H> {
                 let Some(session) = self.engine.sessions.get(index) else {
                     return;
                 };
-                let (id, account) = (session.id, session.full.bare());
+                let (id, account) = (session.id, session.account());
                 let before = self.engine.most_available(&account).filter(|_| !repeat);
                 let mut transaction = Transaction::of(&account);
                 let pending = PendingBroadcast::Frame(id, frame);
@@ -76,7 +76,7 @@ impl<H: Hooks> Router<'_, H> {
         stanza: &Arc<Stanza>,
         io: &mut Io<'_>,
     ) {
-        let Some(account) = self.engine.sessions.get(index).map(|session| session.full.bare()) else {
+        let Some(account) = self.engine.sessions.get(index).map(|session| session.account()) else {
             return;
         };
         let before = self.engine.most_available(&account).filter(|_| !repeat);
@@ -127,7 +127,7 @@ impl<H: Hooks> Router<'_, H> {
         pending: &PendingBroadcast,
         io: &mut Io<'_>,
     ) -> bool {
-        let Some(account) = self.engine.sessions.get(index).map(|session| session.full.bare()) else {
+        let Some(account) = self.engine.sessions.get(index).map(|session| session.account()) else {
             return false;
         };
         let to = self.engine.presence_subscribers(&account, contacts, io);
@@ -147,7 +147,7 @@ impl<H: Hooks> Router<'_, H> {
     fn show_other_resources(
         &mut self,
         transaction: &mut Transaction,
-        account: &BareJid,
+        account: &Awake<BareJid>,
         index: SessionIndex,
         io: &mut Io<'_>,
     ) {
@@ -192,28 +192,32 @@ impl<H: Hooks> Router<'_, H> {
         pending: Option<PendingBroadcast>,
         io: &mut Io<'_>,
     ) {
-        if self.engine.takeover.is_some() {
+        let Some(all) = self.engine.taken_over() else {
             return self.admit_from_shard(from, Work::presence(from, broadcast, pending), io);
-        }
-        let number = broadcast.number;
-        self.deliver_broadcast(broadcast, io);
-        self.acknowledge_broadcast((from, number), pending, io);
+        };
+        let to = broadcast.to.into_iter().map(|to| all.of(to));
+        let probes = broadcast.probes.into_iter().map(|account| all.of(account));
+        self.deliver_broadcast(&broadcast.presence, to, probes, io);
+        self.acknowledge_broadcast((from, broadcast.number), pending, io);
     }
 
     /// Delivers a presence to its recipients in this shard, and answers its probes.
-    pub(crate) fn deliver_broadcast(&mut self, broadcast: PresenceBroadcast, io: &mut Io<'_>) {
-        let PresenceBroadcast {
-            presence, to, probes, ..
-        } = broadcast;
+    pub(crate) fn deliver_broadcast(
+        &mut self,
+        presence: &Arc<Stanza>,
+        to: impl IntoIterator<Item = Awake<Jid>>,
+        probes: impl IntoIterator<Item = Awake<BareJid>>,
+        io: &mut Io<'_>,
+    ) {
         let Some(sender) = presence.from.clone() else { return };
         for to in to {
             if self.engine.config.is_foreign(&to) {
                 self.engine
-                    .send_foreign_now(Outgoing::ephemeral(Stanza::clone(&presence).with_to(to)), io);
+                    .send_foreign_now(Outgoing::ephemeral(Stanza::clone(presence).with_to(&to)), io);
                 continue;
             }
             let account = to.to_bare();
-            self.engine.copy_contact_presence(&account, &presence, io);
+            self.engine.copy_contact_presence(&account, presence, io);
             if presence.kind == Kind::Presence(PresenceType::Unavailable) {
                 if self.nodes().knows_device(&account, &sender) {
                     let mut transaction = Transaction::of(&account);
@@ -230,7 +234,7 @@ impl<H: Hooks> Router<'_, H> {
             }
             let mut transaction = Transaction::of(&account);
             for index in indexes {
-                self.engine.show(&mut transaction, index, Some(&to), &presence, io);
+                self.engine.show(&mut transaction, index, Some(&to), presence, io);
             }
             self.finish(transaction, io);
         }
@@ -239,7 +243,7 @@ impl<H: Hooks> Router<'_, H> {
                 // §4.3.1: from bare JID to bare JID.
                 let probe = Stanza::presence(PresenceType::Probe, []).with_from(sender.to_bare());
                 self.engine
-                    .send_foreign_now(Outgoing::ephemeral(probe.with_to(account)), io);
+                    .send_foreign_now(Outgoing::ephemeral(probe.with_to(&account)), io);
                 continue;
             }
             let mut transaction = Transaction::of(&account);
@@ -269,7 +273,7 @@ impl<H: Hooks> Router<'_, H> {
 
     /// §4.3.2: answers a probe that a server sends for a presumed subscriber. An account without an available resource
     /// sends nothing, since the prober already takes it to be unavailable.
-    fn probed(&mut self, transaction: &mut Transaction, account: &BareJid, prober: &Jid, io: &mut Io<'_>) {
+    fn probed(&mut self, transaction: &mut Transaction, account: &Awake<BareJid>, prober: &Jid, io: &mut Io<'_>) {
         if self.engine.blocks(account, prober, io) {
             return;
         }
@@ -293,7 +297,7 @@ impl<H: Hooks> Router<'_, H> {
     }
 
     /// §4.3.2, §4.6.6: the answers to a probe that a device sends itself.
-    pub(crate) fn probe(&self, to: &Jid, probe: &Stanza, io: &Io<'_>) -> Vec<Arc<Stanza>> {
+    pub(crate) fn probe(&self, to: &Awake<Jid>, probe: &Stanza, io: &Io<'_>) -> Vec<Arc<Stanza>> {
         let (account, Some(prober)) = (to.to_bare(), probe.from.as_ref()) else {
             return Vec::new();
         };
@@ -303,7 +307,7 @@ impl<H: Hooks> Router<'_, H> {
         let asked = |session: &&Session| to.resource().is_none_or(|resource| session.full.resource() == resource);
         let indexes = match self.engine.blocks(&account, prober, io) {
             true => &[][..],
-            false => self.engine.sessions.of_account(Awake::admitted(account.as_str())),
+            false => self.engine.sessions.of_account(&account),
         };
         let sessions = indexes.iter().filter_map(|index| self.engine.sessions.get(*index));
         let mut answers: Vec<Stanza> = if sees && to.resource().is_none() {
@@ -362,14 +366,14 @@ impl Engine {
         };
         let was_available = session.presence.take().is_some();
         session.priority = None;
-        let account = session.full.bare();
+        let account = session.account();
         let (id, full) = (session.id, session.full.clone());
         let frame = match pending {
             Some(PendingBroadcast::Frame(_, frame)) => Some(*frame),
             _ => None,
         };
         let is_last = self.sessions.is(index, |session| {
-            self.sessions_of_account(session.awake())
+            self.sessions_of_account(&session.awake())
                 .all(|other| other.priority.is_none())
         });
         transaction.departures.push(Departure {
@@ -435,7 +439,7 @@ impl Engine {
     fn to_own_resources(
         &mut self,
         transaction: &mut Transaction,
-        account: &BareJid,
+        account: &Awake<BareJid>,
         stanza: &Arc<Stanza>,
         also: Option<SessionIndex>,
         io: &mut Io<'_>,
@@ -500,14 +504,10 @@ impl Engine {
     }
 
     /// §8.5.2.1.2, §8.5.3: every available resource of a bare JID; the resource of a full JID.
-    pub fn shown_to(&self, to: &Jid) -> Vec<SessionIndex> {
+    pub fn shown_to(&self, to: &Awake<Jid>) -> Vec<SessionIndex> {
         match to.resource() {
-            Some(resource) => self
-                .sessions
-                .of_resource(Awake::admitted(to.bare_str()), resource)
-                .into_iter()
-                .collect(),
-            None => delivery::presence(&self.resources(&to.to_bare())),
+            Some(resource) => self.sessions.of_resource(to, resource).into_iter().collect(),
+            None => delivery::presence(&self.resources(to)),
         }
     }
 

@@ -72,14 +72,10 @@ impl Engine {
     /// §4.6.1: `to`, an account or one of its resources, gets unavailable presence from `departed`. Its sessions that
     /// have sent directed presence to `departed` need not send it unavailable presence any more. A bare JID stays in
     /// their lists, since it may have other resources.
-    pub(crate) fn forget_directed_to(&mut self, to: &Jid, departed: &Jid, io: &mut Io<'_>) {
+    pub(crate) fn forget_directed_to(&mut self, to: &Awake<Jid>, departed: &Jid, io: &mut Io<'_>) {
         let indexes: Vec<SessionIndex> = match to.resource() {
-            Some(resource) => self
-                .sessions
-                .of_resource(Awake::admitted(to.bare_str()), resource)
-                .into_iter()
-                .collect(),
-            None => self.sessions.of_account(Awake::admitted(to.as_str())).to_vec(),
+            Some(resource) => self.sessions.of_resource(to, resource).into_iter().collect(),
+            None => self.sessions.of_account(to).to_vec(),
         };
         if indexes.is_empty() {
             return;
@@ -98,13 +94,13 @@ impl Engine {
     pub(crate) fn withdraw(
         &mut self,
         transaction: &mut Transaction,
-        account: &BareJid,
+        account: &Awake<BareJid>,
         blocked: &Jid,
         io: &mut Io<'_>,
     ) {
         // §5: an account cannot block its own resources.
         let is_over = |shown: &Jid| shown.bare_str() != account.as_str() && blocking::covers(blocked, shown);
-        for index in self.sessions.of_account(Awake::admitted(account.as_str())).to_vec() {
+        for index in self.sessions.of_account(account).to_vec() {
             let shown = self.remove_directed(transaction, index, is_over, io);
             self.send_unavailable_to(transaction, index, shown, io);
         }
@@ -159,18 +155,19 @@ impl Engine {
 impl<H: Hooks> Router<'_, H> {
     /// A contact may no longer see the account's presence: it gets unavailable presence from all resources, including
     /// those that have only sent it directed presence (§3.2.2, §4.6.1).
-    pub(crate) fn hide(&mut self, transaction: &mut Transaction, account: &BareJid, contact: &Jid, io: &mut Io<'_>) {
+    pub(crate) fn hide(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &Awake<BareJid>,
+        contact: &Jid,
+        io: &mut Io<'_>,
+    ) {
         if self.engine.blocks(account, contact, io) {
             // It got unavailable presence when it was blocked.
             return;
         }
         self.show_clients(transaction, account, PresenceType::Unavailable, contact, io);
-        for index in self
-            .engine
-            .sessions
-            .of_account(Awake::admitted(account.as_str()))
-            .to_vec()
-        {
+        for index in self.engine.sessions.of_account(account).to_vec() {
             let is_over = |shown: &Jid| blocking::covers(contact, shown);
             let shown = self.engine.remove_directed(transaction, index, is_over, io);
             let session = self.engine.sessions.get(index);

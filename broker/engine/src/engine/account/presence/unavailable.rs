@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use prost::Message;
 
-use crate::engine::{Awake, Departure, Effect, Engine, Hooks, Io, PendingBroadcast, Router, SessionIndex, Transaction};
+use crate::engine::terms::waiting::Work;
+use crate::engine::{Departure, Effect, Engine, Hooks, Io, PendingBroadcast, Router, SessionIndex, Transaction};
 use crate::link::SessionId;
 use crate::tables::{Table, account_key};
 use heronry_rows::{Key, Rows, Write};
@@ -90,8 +91,8 @@ impl Engine {
         let type_ = ended.map_or(PresenceType::Available, |_| PresenceType::Unavailable);
         let presence = Arc::new(Stanza::presence(type_, []).with_from(full));
         let mut to = self.unavailable_recipients(&account, true, Vec::new(), io);
-        let awake = self.woken(account.as_str(), io);
-        if awake.is_none_or(|it| !self.sessions.of_account(it).is_empty()) {
+        let awake = self.woken(&account, io);
+        if awake.is_none_or(|it| !self.sessions.of_account(&it).is_empty()) {
             to.push(Jid::from(&account));
         }
         let noted = ended.filter(|_| !self.alone);
@@ -157,6 +158,11 @@ impl Engine {
 impl<H: Hooks> Router<'_, H> {
     /// Sends the unavailable presence of an ended session again, since it may not have reached all recipients.
     pub(crate) fn repeat_unavailable(&mut self, account: &BareJid, session: SessionId, io: &mut Io<'_>) {
+        let Some(awake) = self.engine.woken(account, io) else {
+            return self
+                .engine
+                .wait_for(account.as_str(), Work::Unavailable(account.clone(), session));
+        };
         let key = unavailable_key(account, session);
         let row = self.engine.overlay.over(io.rows).row(&key).unwrap_or_else(|error| {
             tracing::error!(%error, "an unavailable presence cannot be read");
@@ -169,7 +175,7 @@ impl<H: Hooks> Router<'_, H> {
         let mut is_sent = false;
         if let (Some(row), Some(full)) = (row, full)
             // A new session or client with the same resource must not appear unavailable.
-            && self.engine.sessions.of_resource(Awake::admitted(account.as_str()), full.resource()).is_none()
+            && self.engine.sessions.of_resource(&awake, full.resource()).is_none()
             && self.available_clients(full.as_str(), io).is_empty()
         {
             let directed = row.directed.iter().filter_map(|jid| Jid::parse(jid).ok()).collect();
@@ -180,7 +186,7 @@ impl<H: Hooks> Router<'_, H> {
             is_sent = engine.send_presence(&mut transaction, unavailable, to, Vec::new(), Some(&pending), io);
             let is_last = self
                 .engine
-                .sessions_of_account(Awake::admitted(account.as_str()))
+                .sessions_of_account(&awake)
                 .all(|other| other.priority.is_none());
             transaction.departures.push(Departure {
                 session,

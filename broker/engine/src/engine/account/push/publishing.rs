@@ -170,14 +170,19 @@ impl Pushes<'_> {
     }
 
     /// Whether access rules let an account publish to a node. The node's shard would not know the account's roles.
-    fn may_publish(&self, account: &BareJid, node: &NodeAddress, io: &mut Io<'_>) -> bool {
-        !self.engine.config.policies.have_rules()
-            || self.engine.identity_at(&account.into(), io).is_ok_and(|identity| {
-                let (writer, topic) = (Party::named(account.as_str(), identity.as_deref()), node.entity());
-                self.engine
-                    .may_write(&writer, node, (topic, &Target::Action(Action::Publish, topic)), io)
-                    .is_ok()
-            })
+    fn may_publish(&mut self, account: &BareJid, node: &NodeAddress, io: &mut Io<'_>) -> bool {
+        if !self.engine.config.policies.have_rules() {
+            return true;
+        }
+        // A session may have further roles, so an account that sleeps publishes with its next attempt.
+        let awake = self.engine.woken(Jid::from(account), io);
+        let identity = awake.and_then(|account| self.engine.identity_at(&account, io).ok());
+        identity.is_some_and(|identity| {
+            let (writer, topic) = (Party::named(account.as_str(), identity.as_deref()), node.entity());
+            self.engine
+                .may_write(&writer, node, (topic, &Target::Action(Action::Publish, topic)), io)
+                .is_ok()
+        })
     }
 
     /// Has a node evaluate a notification exactly once, with the rights of the account that it is from.

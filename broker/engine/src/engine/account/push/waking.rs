@@ -52,7 +52,7 @@ impl Pushes<'_> {
     pub(crate) fn wake_absent(
         &mut self,
         transaction: &mut Transaction,
-        account: &BareJid,
+        account: &Awake<BareJid>,
         indexes: &[SessionIndex],
         (stanza, is_archived): (&Stanza, bool),
         io: &mut Io<'_>,
@@ -70,7 +70,7 @@ impl Pushes<'_> {
     pub fn wake_for_stored(
         &mut self,
         transaction: &mut Transaction,
-        account: &BareJid,
+        account: &Awake<BareJid>,
         stanza: &Stanza,
         io: &mut Io<'_>,
     ) {
@@ -126,7 +126,7 @@ impl Pushes<'_> {
         let Some(session) = self.engine.sessions.get(index).filter(|session| session.uses.push) else {
             return;
         };
-        let (full, account) = (session.full.clone(), session.full.bare());
+        let (full, account) = (session.full.clone(), session.account());
         self.engine.remember(transaction, index, |flags| flags.inactive = false);
         self.change_registrations(transaction, &account, io, |pushes, _, registrations, _| {
             for registration in registrations {
@@ -176,9 +176,9 @@ impl Pushes<'_> {
         });
     }
 
-    fn registered_session(&self, account: &BareJid, registration: &RegistrationRow) -> Option<&Session> {
+    fn registered_session(&self, account: &Awake<BareJid>, registration: &RegistrationRow) -> Option<&Session> {
         let sessions = &self.engine.sessions;
-        sessions.get(sessions.of_resource(Awake::admitted(account.as_str()), &registration.resource)?)
+        sessions.get(sessions.of_resource(account, &registration.resource)?)
     }
 }
 

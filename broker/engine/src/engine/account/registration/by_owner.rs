@@ -29,7 +29,7 @@ pub(crate) fn is_removal(from: &FullJid, request: &Stanza) -> bool {
 /// An owner's request that is allowed, and that ends the account's MQTT clients.
 #[derive(Debug)]
 pub struct OwnersChange {
-    account: BareJid,
+    account: Awake<BareJid>,
     /// That of the account's credentials when the change began; `None` while it waits for an earlier one.
     version: Option<u64>,
     id: FrameId,
@@ -139,7 +139,7 @@ impl<H: Hooks> Registrar<'_, H> {
         let Some(session) = self.engine.sessions.get(index) else {
             return;
         };
-        let (id, account) = (session.frame_id(frame), session.full.bare());
+        let (id, account) = (session.frame_id(frame), session.account());
         let cause = keys
             .as_ref()
             .map_or(Cause::Removed, |_| Cause::Expelled("password-changed"));
@@ -206,12 +206,7 @@ impl<H: Hooks> Registrar<'_, H> {
         self.router()
             .clients()
             .expel(&mut transaction, account, "password-changed", io);
-        for other in self
-            .engine
-            .sessions
-            .of_account(Awake::admitted(account.as_str()))
-            .to_vec()
-        {
+        for other in self.engine.sessions.of_account(account).to_vec() {
             if Some(other) != index {
                 self.engine
                     .expel(&mut transaction, other, StreamError::reset(), "password-changed", io);
@@ -291,7 +286,7 @@ impl<H: Hooks> Registrar<'_, H> {
                     && delivery.stanza.kind == Kind::Iq(IqType::Result)
                     && let Some(error) = change.request.error(&owners::unconfirmed())
                 {
-                    delivery.stanza = Arc::new(error.with_from(account.clone()));
+                    delivery.stanza = Arc::new(error.with_from(account));
                 }
                 let late = Effect::Edge(*edge, message);
                 self.engine.answer_after_all_effects(&mut transaction, effect, late, io);

@@ -91,7 +91,7 @@ impl Engine {
         let Some(index) = self.sessions.find(session) else {
             return;
         };
-        let Some(account) = self.sessions.get(index).map(|session| session.full.bare()) else {
+        let Some(account) = self.sessions.get(index).map(|session| session.account()) else {
             return;
         };
         let answer = match reading.answer(&self.overlay.over(io.rows)) {

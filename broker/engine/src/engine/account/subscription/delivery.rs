@@ -31,7 +31,7 @@ impl<H: Hooks> Router<'_, H> {
         let Some(session) = self.engine.sessions.get(index) else {
             return;
         };
-        let (id, sent, account) = (session.id, session.frame_id(frame), session.full.bare());
+        let (id, sent, account) = (session.id, session.frame_id(frame), session.account());
         let mut transaction = Transaction::of(&account);
         let receipt = Receipt {
             shard: self.engine.id,
@@ -44,13 +44,13 @@ impl<H: Hooks> Router<'_, H> {
             Verb::Unsubscribed => revocation_timed_out(receipt, stanza),
             _ => done(),
         };
-        if repeat && account != *other && self.engine.executed(&account, id, frame, io).is_some() {
+        if repeat && *account != *other && self.engine.executed(&account, id, frame, io).is_some() {
             // The former leader may not have had the confirmation that all pubsub nodes know of the change.
             self.engine
                 .answer_after_all_effects(&mut transaction, done(), late(), io);
             return self.finish(transaction, io);
         }
-        if account == *other {
+        if *account == *other {
             transaction.cause(Effect::Done(id, frame));
             return self.finish(transaction, io);
         }
@@ -86,7 +86,7 @@ impl<H: Hooks> Router<'_, H> {
     pub(crate) fn subscription_arrives(
         &mut self,
         transaction: &mut Transaction,
-        account: &BareJid,
+        account: &Awake<BareJid>,
         verb: Verb,
         stanza: &Arc<Stanza>,
         io: &mut Io<'_>,
@@ -132,7 +132,7 @@ impl Engine {
     /// Runs an evaluation in an account, and returns its writes and consequences.
     pub(crate) fn in_account(
         &mut self,
-        account: &BareJid,
+        account: &Awake<BareJid>,
         origin: &Jid,
         io: &mut Io<'_>,
         evaluate: impl FnOnce(&mut Context<'_>) -> Result<(), StanzaError>,
@@ -140,11 +140,8 @@ impl Engine {
         let now = self.stamp(io);
         let config = Arc::clone(&self.config);
         let rows = self.overlay.over(io.rows);
-        let own = origin.resource().filter(|_| origin.bare_str() == account.as_str());
-        let session = own.and_then(|resource| {
-            self.sessions
-                .get(self.sessions.of_resource(Awake::admitted(account.as_str()), resource)?)
-        });
+        let own = account.own(origin).and_then(|own| self.sessions.addressed(own));
+        let session = own.and_then(|index| self.sessions.get(index));
         let mut context = Context {
             identity: session.map(|session| session.identity.clone()).unwrap_or_default(),
             origin,

@@ -68,7 +68,7 @@ impl Engine {
         io: &mut Io<'_>,
     ) {
         // The login of an MQTT client does not wait for the XMPP sessions of its account.
-        let awake = self.woken(account.as_str(), io);
+        let awake = self.woken(account, io);
         self.follow_login(transaction, (account, contact.given.as_ref()), others, io);
         let key = key(account);
         let mut row = LastLoginRow {
@@ -79,7 +79,7 @@ impl Engine {
             row.set_protocol(resource.map_or(Protocol::Mqtt, Protocol::of_resource));
             row.resource = resource.unwrap_or_default().to_owned();
             (row.remote, row.given) = (contact.remote, contact.given);
-            if awake.is_none_or(|it| !self.sessions.of_account(it).is_empty())
+            if awake.is_none_or(|it| !self.sessions.of_account(&it).is_empty())
                 && let Some(former) = self.last_login(transaction, &key, io)
             {
                 let ends = former
@@ -87,7 +87,7 @@ impl Engine {
                     .into_iter()
                     .chain(former.remote.map(|it| (former.resource, *it)));
                 let lasts = |other: &str| {
-                    resource != Some(other) && awake.is_none_or(|it| self.sessions.of_resource(it, other).is_some())
+                    resource != Some(other) && awake.is_none_or(|it| self.sessions.of_resource(&it, other).is_some())
                 };
                 row.earlier = ends.filter(|(other, _)| lasts(other)).take(EARLIER_MAX).collect();
             }

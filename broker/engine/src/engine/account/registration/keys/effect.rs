@@ -8,7 +8,7 @@ use super::{KeyAddress, RegistrationKey};
 use crate::engine::account::management::{self, AccountRow};
 use crate::engine::account::registration::Registrar;
 use crate::engine::account::subscription;
-use crate::engine::{Account, Act, Audit, Engine, Event, Hooks, Io, Output, RefusalReason, Transaction};
+use crate::engine::{Account, Act, Audit, Awake, Engine, Event, Hooks, Io, Output, RefusalReason, Transaction};
 use crate::link::Durable;
 use crate::tables::{Table, account_key};
 use heronry_rows::{Key, Rows as _};
@@ -116,11 +116,15 @@ impl<H: Hooks> Registrar<'_, H> {
         let (Ok(to), Some(action)) = (BareJid::parse(&effect.to), &effect.action) else {
             return tracing::error!("a registration effect cannot be read");
         };
+        // The effect has waited for its account. If not, it now does so as an effect of this shard.
+        let Some(to) = self.engine.if_awake(to, io) else {
+            return self.engine.enqueue_registration(transaction, effect.clone(), io);
+        };
         match action {
             Action::Create(create) => self.create_with_key(transaction, &to, create, io),
             Action::Refund(id) => {
                 let address = KeyAddress {
-                    issuer: to,
+                    issuer: BareJid::clone(&to),
                     id: id.clone(),
                 };
                 if let Ok(Some(mut key)) = address.read(&self.engine.overlay.over(io.rows)) {
@@ -138,7 +142,13 @@ impl<H: Hooks> Registrar<'_, H> {
         }
     }
 
-    fn create_with_key(&mut self, transaction: &mut Transaction, account: &BareJid, create: &Create, io: &mut Io<'_>) {
+    fn create_with_key(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &Awake<BareJid>,
+        create: &Create,
+        io: &mut Io<'_>,
+    ) {
         let reply = |action| RegistrationEffect::new(&create.issuer, action);
         if self.engine.is_closed(account.domain())
             || self.engine.account_exists(account, io)
@@ -166,7 +176,7 @@ impl<H: Hooks> Registrar<'_, H> {
     fn add_invited_contact(
         &mut self,
         transaction: &mut Transaction,
-        account: &BareJid,
+        account: &Awake<BareJid>,
         contact: &str,
         io: &mut Io<'_>,
     ) {
