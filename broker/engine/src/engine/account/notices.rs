@@ -109,9 +109,10 @@ impl<H: Hooks> Administration<'_, H> {
         if self.engine.notices.of_the_day.is_none() && self.engine.notices.welcome.is_none() {
             return;
         }
-        let Some(full) = self.engine.sessions.get(index).map(|session| session.full.clone()) else {
+        let Some((id, full)) = self.engine.sessions.get(index).map(|it| (it.id, it.full.clone())) else {
             return;
         };
+        self.engine.commands.note_greeted(id);
         let account = full.bare();
         let (Ok(before), false) = (self.heard(&account, io), is_anonymous(&account)) else {
             return;

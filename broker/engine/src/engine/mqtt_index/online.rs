@@ -1,5 +1,5 @@
 //! Online accounts: counts or lists those with a session for an administrator (XEP-0133 §4.15 to §4.17, §4.20 to §4.22), a slice of the
-//! index at a time. Of a fleet it reads one slice at most.
+//! XMPP sessions and then of the index at a time. Of a fleet it reads one slice at most.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -18,6 +18,9 @@ use heronry_xmpp::stanza::StanzaError;
 /// Entries of each kind that a slice reads.
 const SLICE: usize = 256;
 
+/// XMPP sessions that one step looks at.
+const SESSIONS: u32 = 1024;
+
 /// A count or a list, and its progress.
 #[derive(Debug)]
 pub(crate) struct OnlineAccounts {
@@ -32,32 +35,54 @@ pub(crate) struct OnlineAccounts {
     accounts: HashSet<String>,
     /// The number of those left out.
     further: usize,
+    /// The number of the next XMPP session, while any is left.
+    sessions: Option<(AllAwake, u32)>,
     /// The kind that is being read, and the name from which on.
     next: Option<(Kind, String)>,
 }
 
 impl OnlineAccounts {
-    /// Begins with the accounts that are of the class by their XMPP sessions.
+    /// One that has found nothing yet.
     pub(crate) fn new(engine: &Engine, awake: AllAwake, users: Users, max: Option<usize>, only: Option<&str>) -> Self {
-        let all = || engine.sessions.iter(awake).map(|(_, session)| session);
-        let online = || all().filter(|it| !it.is_domain() && only.is_none_or(|only| it.full.domain() == only));
-        let active = online().filter(|session| session.presence.is_some());
-        let active = HashSet::<&str>::from_iter(active.map(|session| session.full.bare_str()));
-        let accounts = online().map(|it| it.full.bare_str()).filter(|account| match users {
-            Users::Active => active.contains(account),
-            Users::Idle => !active.contains(account),
-            _ => true,
-        });
         Self {
             users,
             max,
             only: only.map(str::to_owned),
             config: Arc::clone(&engine.config),
             shard: engine.id,
-            accounts: accounts.map(str::to_owned).collect(),
+            accounts: HashSet::new(),
             further: 0,
+            sessions: Some((awake, 0)),
             next: Some((Kind::ConnectedMember, String::new())),
         }
+    }
+
+    /// Notes the next accounts that are of the class by their XMPP sessions. Returns whether they were the last.
+    fn walk_sessions(&mut self, engine: &Engine) -> bool {
+        let Some((awake, from)) = self.sessions else {
+            return true;
+        };
+        let to = from.saturating_add(SESSIONS);
+        for session in engine.sessions.numbered(awake, from..to) {
+            let is_active = || {
+                engine
+                    .sessions_of_account(&session.awake())
+                    .any(|it| it.presence.is_some())
+            };
+            let is_of_class = match self.users {
+                Users::Active => is_active(),
+                Users::Idle => !is_active(),
+                _ => true,
+            };
+            if is_of_class
+                && !session.is_domain()
+                && self.only.as_deref().is_none_or(|only| session.full.domain() == only)
+            {
+                self.accounts.insert(session.full.bare_str().to_owned());
+            }
+        }
+        self.sessions = engine.sessions.is_beyond(to).then_some((awake, to));
+        self.sessions.is_none()
     }
 
     /// Reads what this step may, and returns whether that was all. An index that is not migrated is in memory.
@@ -65,6 +90,9 @@ impl OnlineAccounts {
     /// # Errors
     /// `internal-server-error` when rows cannot be read.
     pub(crate) fn read_at_once(&mut self, engine: &Engine, io: &Io<'_>) -> Result<bool, StanzaError> {
+        if !self.walk_sessions(engine) {
+            return Ok(false);
+        }
         let index = engine.mqtt_index(io.rows);
         while !self.read_slice(index.rows())? {
             if engine.is_migrated(Migration::Sessions) {
@@ -111,6 +139,10 @@ impl OnlineAccounts {
 
 impl Subject for OnlineAccounts {
     fn read_slice(&mut self, rows: &dyn Rows) -> Result<bool, StanzaError> {
+        if self.sessions.is_some() {
+            // Only the shard has the sessions: see `end`.
+            return Ok(true);
+        }
         let own = self.config.map.own_slot(self.shard);
         while let Some((kind, from)) = self.next.take().filter(|_| !self.is_enough()) {
             let page = rows.scan(&kind.prefix(own, &[]), &kind.prefix(own, &[from.as_bytes()]), SLICE);
@@ -128,8 +160,12 @@ impl Subject for OnlineAccounts {
         Ok(true)
     }
 
-    fn end(self: Box<Self>, engine: &mut Engine, receipt: Receipt, request: Forward, io: &mut Io<'_>) {
-        let result = request.stanza.result(Some(&self.outcome().to_element()));
-        engine.reply(receipt, Some(result), io);
+    fn end(mut self: Box<Self>, engine: &mut Engine, receipt: Receipt, request: Forward, io: &mut Io<'_>) {
+        let reply = match self.read_at_once(engine, io) {
+            Ok(false) => return engine.scan(receipt, request, self, io),
+            Ok(true) => Some(request.stanza.result(Some(&self.outcome().to_element()))),
+            Err(error) => request.stanza.error(&error),
+        };
+        engine.reply(receipt, reply, io);
     }
 }

@@ -4,7 +4,7 @@
 //! A part that changes something is recorded with its answer, and a repeat gets that answer. If a failover has lost the
 //! record, the part is executed again: changes that were already made stay and count as done.
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 
 use prost::Message;
@@ -43,7 +43,7 @@ const GATHERINGS_MAX: usize = 64;
 const ANNOUNCEMENTS_MAX: usize = 4;
 
 /// Sessions that get an announcement in one tick.
-const ANNOUNCED: usize = 2048;
+const ANNOUNCED: u32 = 2048;
 
 /// The announcements that are being delivered.
 #[derive(Debug, Default)]
@@ -56,6 +56,13 @@ impl Commands {
     pub(crate) fn announcements(&self) -> usize {
         self.announcements.len()
     }
+
+    /// A session has become available, so the message of the day comes with its greeting.
+    pub(crate) fn note_greeted(&mut self, session: SessionId) {
+        for announcement in self.announcements.iter_mut().filter(|it| it.since > 0) {
+            announcement.greeted.insert(session);
+        }
+    }
 }
 
 /// A message that is being delivered to all available sessions.
@@ -64,8 +71,12 @@ struct Announcement {
     message: Stanza,
     /// For a message of the day, the time when it was set. Otherwise 0.
     since: u64,
-    /// The sessions that have not received it yet.
-    left: Vec<SessionId>,
+    /// The domain to which it is limited.
+    only: Option<String>,
+    /// The number of the next session.
+    next: (AllAwake, u32),
+    /// The sessions that have become available since a message of the day was set.
+    greeted: HashSet<SessionId>,
 }
 
 /// The result of evaluating an order in one shard.
@@ -474,11 +485,13 @@ impl<H: Hooks> Administration<'_, H> {
         }
         let mut message = headline(text);
         message.from = from.cloned();
-        let sessions = self.engine.sessions.iter(awake);
-        let available = sessions.filter(|(_, session)| session.presence.is_some());
-        let available = available.filter(|(_, session)| only.is_none_or(|only| session.full.domain() == only));
-        let left = available.map(|(_, session)| session.id).collect();
-        let announcement = Announcement { message, since, left };
+        let announcement = Announcement {
+            message,
+            since,
+            only: only.map(str::to_owned),
+            next: (awake, 0),
+            greeted: HashSet::new(),
+        };
         self.engine.commands.announcements.push_back(announcement);
         true
     }
@@ -488,8 +501,14 @@ impl<H: Hooks> Administration<'_, H> {
         let Some(mut announcement) = self.engine.commands.announcements.pop_front() else {
             return;
         };
-        let left = &mut announcement.left;
-        for id in left.split_off(left.len().saturating_sub(ANNOUNCED)) {
+        let (awake, from) = announcement.next;
+        let (to, only) = (from.saturating_add(ANNOUNCED), announcement.only.as_deref());
+        let sessions = self.engine.sessions.numbered(awake, from..to);
+        let available = sessions.filter(|it| it.presence.is_some() && only.is_none_or(|only| it.full.domain() == only));
+        let ids = available
+            .map(|it| it.id)
+            .filter(|id| !announcement.greeted.contains(id));
+        for id in Vec::from_iter(ids) {
             let Some(index) = self.engine.sessions.find(id) else {
                 continue;
             };
@@ -505,7 +524,8 @@ impl<H: Hooks> Administration<'_, H> {
                 .enqueue(&mut transaction, index, Origin::None, message, None, io);
             self.router().finish(transaction, io);
         }
-        if !announcement.left.is_empty() {
+        if self.engine.sessions.is_beyond(to) {
+            announcement.next = (awake, to);
             self.engine.commands.announcements.push_front(announcement);
         }
     }
