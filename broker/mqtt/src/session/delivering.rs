@@ -132,11 +132,11 @@ fn progress_key(engine: &Engine, from: ShardId) -> Key {
 }
 
 impl MqttService<'_> {
-    /// The clients and options of the subscriptions that match a qualified topic, without shared ones.
-    pub(super) fn subscribers(&mut self, topic: &str, io: &Io<'_>) -> impl Iterator<Item = (&str, Options)> + use<'_> {
-        let index = self.read_subscriptions(Wanted::first(topic, usize::MAX), io);
-        let matching = index.matching(topic).into_iter();
-        matching.filter_map(|(key, options)| Some((split_at_byte(key, 0)?.1, *options)))
+    /// The clients and options of the first `max` subscriptions that match a qualified topic, without shared ones.
+    pub(super) fn first_subscribers(&mut self, topic: &str, max: usize, io: &Io<'_>) -> Vec<(&str, Options)> {
+        let index = self.read_subscriptions(Wanted::first(topic, max), io);
+        let matching = index.matching_by_owner(topic, "").take(max);
+        matching.map(|(client, _, options)| (client, *options)).collect()
     }
 
     /// Reads the subscriptions that [`Self::recipients_of`] looks at. It has to precede each call of that.
@@ -365,6 +365,41 @@ impl MqttService<'_> {
         transaction.put(progress_key(self.engine, from), &ProgressRow { number, client, rows });
     }
 
+    /// Records where a durable effect goes on after a slice. After the last one, it deletes the record if there `may_be` one.
+    fn note_slice(
+        &mut self,
+        transaction: &mut Transaction,
+        source: (ShardId, u64),
+        slice: Option<&Slice>,
+        may_be: bool,
+    ) {
+        match slice.and_then(|slice| slice.next.as_ref()) {
+            Some(next) => self.note_progress(transaction, source, &String::from_utf8_lossy(next), 0),
+            None if may_be => transaction.delete(progress_key(self.engine, source.0)),
+            None => {}
+        }
+    }
+
+    /// Delivers a message from a JID to a slice of a fleet.
+    pub(super) fn relay_to_slice(
+        &mut self,
+        transaction: &mut Transaction,
+        source: (ShardId, u64),
+        deliver: &Deliver,
+        slice: &Slice,
+        io: &mut Io<'_>,
+    ) {
+        let subscriptions = subscriptions_in(slice).into_iter();
+        let recipients = merged(subscriptions.filter_map(|(key, options)| Some((split_at_byte(key, 0)?.1, *options))));
+        for message in &deliver.publication.messages {
+            let deliveries = recipients
+                .iter()
+                .map(|(name, recipient)| (*name, recipient.gets(message)));
+            self.deliver_to_clients(transaction, deliveries.collect(), io);
+        }
+        self.note_slice(transaction, source, Some(slice), true);
+    }
+
     /// Queues the messages of a durable effect, or of a slice of it. Rows that do not fit into the transaction go into
     /// batches before it. Each batch but the effect's last records the progress: a new leader that is sent the effect
     /// again continues from there.
@@ -448,11 +483,7 @@ impl MqttService<'_> {
             }
         }
         self.merge_batch(batch, transaction, io);
-        match whom.slice().and_then(|slice| slice.next.as_ref()) {
-            Some(next) => self.note_progress(transaction, source, &String::from_utf8_lossy(next), 0),
-            None if is_split => transaction.delete(progress_key(self.engine, source.0)),
-            None => {}
-        }
+        self.note_slice(transaction, source, whom.slice().map(|slice| &**slice), is_split);
         if has_volatile {
             let is_once_each = deliver.members.is_empty() || deliver.is_command();
             let origin = origin.filter(|_| publication.messages.len() == 1 && is_once_each);

@@ -32,6 +32,8 @@ pub(super) struct Fanout {
     deliver: Deliver,
     /// The shard and the number of its durable effect; `None` with QoS 0.
     source: Option<(ShardId, u64)>,
+    /// Whether it is a message from a JID for a fleet, and no publication.
+    is_relayed: bool,
     /// The name at which the next slice begins.
     from: Key,
     /// The clients that have it without a row; `None` once it writes rows.
@@ -71,7 +73,7 @@ impl MqttService<'_> {
         &mut self,
         ticket: u64,
         source: Option<(ShardId, u64)>,
-        deliver: Deliver,
+        (deliver, is_relayed): (Deliver, bool),
         io: &mut Io<'_>,
     ) {
         // Its first slice follows the deliveries that wait for a commit.
@@ -80,11 +82,14 @@ impl MqttService<'_> {
             ticket,
             deliver,
             source,
+            is_relayed,
             from: Key::new(),
             rowless: Some(Vec::new()),
         };
         if let Some(source) = source
-            && let Some(done) = self.progress_of(source, io)
+            && let Some(done) = self
+                .progress_of(source, io)
+                .or_else(|| is_relayed.then(Default::default))
         {
             fanout.from = key_of(&done.client);
             self.turn_to_rows(&mut fanout, source.0, io);
@@ -150,7 +155,10 @@ impl MqttService<'_> {
     fn write_slice(&mut self, mut fanout: Fanout, source: (ShardId, u64), slice: &Arc<Slice>, io: &mut Io<'_>) {
         // The service's other messages with QoS 0 would wait for a batch that is the service's.
         let mut transaction = Transaction::of_shard();
-        self.deliver_in_rows(&mut transaction, source, fanout.deliver.clone(), Whom::Slice(slice), io);
+        match fanout.is_relayed {
+            true => self.relay_to_slice(&mut transaction, source, &fanout.deliver, slice, io),
+            false => self.deliver_in_rows(&mut transaction, source, fanout.deliver.clone(), Whom::Slice(slice), io),
+        }
         if let Some(next) = &slice.next {
             fanout.from = next.clone();
             return self.go_on_after(transaction, fanout, io);

@@ -115,6 +115,7 @@ impl Clients for MqttService<'_> {
             Some(deliver) => {
                 self.deliver_without_rows(source, deliver, if has_waited { Whom::All } else { Whom::Few }, io)
             }
+            None if !has_waited && self.relayed_in_slices(source, effect, io).is_some() => AtOnce::Later,
             None => AtOnce::No,
         };
         if matches!(at_once, AtOnce::Later) {

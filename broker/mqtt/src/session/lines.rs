@@ -211,6 +211,12 @@ impl MqttService<'_> {
         let Some(work) = place.and_then(|place| place.work.take()) else {
             return 0;
         };
+        if let Work::Durable(source, effect) = &work
+            && let Some(deliver) = self.relayed_in_slices(*source, effect, io)
+        {
+            self.begin_fanout(ticket, Some(*source), (deliver, true), io);
+            return 0;
+        }
         let (source, deliver) = match &work {
             Work::Volatile(deliver) => (None, Some(&**deliver)),
             Work::Durable(source, effect) => (Some(*source), delivery_in(effect)),
@@ -219,7 +225,7 @@ impl MqttService<'_> {
         let mut recipients = 0;
         if let Some(deliver) = deliver {
             let Some(few) = self.few_subscriptions(deliver, io) else {
-                self.begin_fanout(ticket, source, deliver.clone(), io);
+                self.begin_fanout(ticket, source, (deliver.clone(), false), io);
                 return 0;
             };
             recipients = (few + deliver.members.len()) * deliver.publication.messages.len();

@@ -233,8 +233,9 @@ impl MqttService<'_> {
         }
         let sender = escaped(from);
         let topic = [FROM_JID, &sender].concat();
-        let recipients = self.clients_subscribed(to, &topic, io);
-        if recipients.is_empty() && !self.mqtt.sessions.fleets.contains(to.bare_str()) {
+        let is_fleet = self.mqtt.sessions.fleets.contains(to.bare_str());
+        let recipients = (!is_fleet).then(|| self.clients_subscribed(to, &topic, usize::MAX, io));
+        if recipients.as_ref().is_some_and(Vec::is_empty) {
             return false;
         }
         let Some(mut message) = message_of(stanza, &sender) else {
@@ -243,8 +244,10 @@ impl MqttService<'_> {
         if let Some(label) = Label::of(stanza, None, self.engine.config()) {
             message.add_label(label.catalogue.name(&label.level));
         }
-        let is_taken = self.give_to_clients(transaction, recipients, &message, io);
-        self.message_for_members(transaction, to, &message, io) || is_taken
+        match recipients {
+            Some(recipients) => self.give_to_clients(transaction, recipients, &message, io),
+            None => self.message_for_fleet(transaction, to, &message, io),
+        }
     }
 
     /// Delivers a message to these clients of this shard. Returns whether any has taken it.
@@ -255,17 +258,23 @@ impl MqttService<'_> {
         message: &Message,
         io: &mut Io<'_>,
     ) -> bool {
-        // A fleet that shares an account needs more than one batch; a failover between them repeats the message for
-        // some.
+        // If the rows need more than one batch, a failover between them repeats the message for some.
         let deliveries = recipients
             .iter()
             .map(|(name, recipient)| (&**name, recipient.gets(message)));
         self.deliver_to_clients(transaction, deliveries.collect(), io)
     }
 
-    pub(super) fn clients_subscribed(&mut self, to: &Jid, name: &str, io: &Io<'_>) -> Vec<(String, Recipient)> {
+    /// The clients at an address that have subscribed to a topic, among the first `max` subscriptions of an account.
+    pub(super) fn clients_subscribed(
+        &mut self,
+        to: &Jid,
+        name: &str,
+        max: usize,
+        io: &Io<'_>,
+    ) -> Vec<(String, Recipient)> {
         let recipients = if to.is_bare() {
-            merged(self.subscribers(&format!("{to}/{name}"), io))
+            merged(self.first_subscribers(&format!("{to}/{name}"), max, io).into_iter())
         } else {
             // The index would yield the whole fleet of the account.
             let own = self.subscriptions_of_client(to.as_str(), "$xmpp/", io).into_iter();

@@ -224,7 +224,7 @@ impl MqttService<'_> {
             return self.topics().tell_readers(transaction, from, told, io);
         };
         if let Ok(to) = Jid::parse(account_of(&told.publication.topic)) {
-            let recipients = self.clients_subscribed(&to, &message.topic, io);
+            let recipients = self.clients_subscribed(&to, &message.topic, usize::MAX, io);
 
             let rows = recipients.iter().map(|(name, recipient)| {
                 let row = QueueRow {

@@ -584,7 +584,6 @@ fn a_session_that_becomes_available_during_an_announcement_gets_the_message_of_t
     let mut crowd = Crowd::new(true).with_devices();
     crowd.say(CROWD - 1, "<presence type='unavailable'/>");
     crowd.say(0, &command("set-motd", &[("motd", "hear ye")]));
-    crowd.run();
     crowd.say(CROWD - 1, "<presence/>");
     crowd.pass(4, Duration::from_millis(250));
     assert_eq!(crowd.times_heard("hear ye"), CROWD);
@@ -596,7 +595,7 @@ fn many_online_users_are_counted_in_slices() {
     crowd.say(CROWD - 1, "<presence type='unavailable'/>");
     for (users, count) in [("online", CROWD), ("active", CROWD - 1), ("idle", 1)] {
         let answer = format!("<value>{count}</value>");
-        crowd.say(0, &command(&format!("get-{users}-users-num"), &[]));
+        crowd.submit(0, &command(&format!("get-{users}-users-num"), &[]), None);
         assert_eq!(crowd.times_heard(&answer), 0, "{users}");
         crowd.run();
         assert_eq!(crowd.times_heard(&answer), 1, "{users}");

@@ -393,3 +393,55 @@ fn a_message_with_qos_0_finds_a_member_behind_many_offline_ones() {
     world.publish(publisher, message("$xmpp/to/bob@example.org", "y", 0));
     assert!(readers.iter().all(|reader| world.got(*reader).len() == 1));
 }
+
+fn chat(to: &str, body: usize) -> String {
+    format!("<message type='chat' to='{to}'><body>{body}</body></message>")
+}
+
+#[test]
+fn a_message_with_qos_1_behind_many_offline_members_with_qos_0_is_stored_unless_somebody_takes_it() {
+    let mut world = world();
+    for id in 0..900 {
+        let client = world.subscriber(&format!("bob/{id}"), "$xmpp/#", 0);
+        world.leave_silently(client);
+    }
+    world.stanza("bob", "<presence type='unavailable'/>");
+    world.stanza("ann", &chat("bob@example.org", 1));
+    assert_eq!(world.rows_in(Table::Stored), 1);
+    let reader = world.subscriber("bob/reader", "$xmpp/#", 0);
+    world.stanza("ann", &chat("bob@example.org", 2));
+    assert_eq!((world.got(reader).len(), world.rows_in(Table::Stored)), (1, 1));
+}
+
+#[test]
+fn messages_from_a_jid_reach_a_fleet_in_slices_once_and_in_order_while_leaders_fail() {
+    let mut was_sliced = false;
+    for steps in 0..16 {
+        let mut world = world_of(Topology::Apart, steps);
+        world.configure(|config| config.limits.pubsub.follower_rows = 2);
+        conversation::play(&desks(), &mut world).unwrap();
+        let fleet = world.fleet("$xmpp/#");
+        fleet.iter().for_each(|client| world.leave_silently(*client));
+        let to = ["bob@example.org", "bob@example.org/7", "bob@example.org"];
+        for (body, to) in to.into_iter().enumerate() {
+            world.say(&desk("ann"), &owners::element(&chat(to, body)));
+        }
+        for _ in 0..steps * 10 {
+            world.step();
+            was_sliced |= world.rows_in(Table::MqttProgress) > 0;
+        }
+        world.kill_all_leaders();
+        world.sleep(2);
+        for (id, client) in fleet.into_iter().enumerate() {
+            assert!(world.reconnect(client));
+            let got = String::from_iter(world.got(client).iter().filter_map(|it| it.chars().last()));
+            assert_eq!(
+                got,
+                if id == 7 { "012" } else { "02" },
+                "client {id} after {steps} steps"
+            );
+        }
+        assert_eq!(world.rows_in(Table::MqttProgress), 0);
+    }
+    assert!(was_sliced);
+}

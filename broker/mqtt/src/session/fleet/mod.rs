@@ -50,6 +50,8 @@ struct Fleet {
     /// In the account's shard: for each other shard, the number of a durable effect after which it has the row. Empty
     /// until a new leader needs them.
     told: BTreeMap<ShardId, u64>,
+    /// In the account's shard: whether its own clients have been sent a message as a durable effect. Later ones follow that way.
+    is_relayed_here: bool,
 }
 
 impl Fleets {
