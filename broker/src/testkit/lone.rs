@@ -525,6 +525,7 @@ impl Lone {
                 | Output::Stop(..)
                 | Output::Incident(_)
                 | Output::Removed(_)
+                | Output::Discard(_)
                 | Output::Audit(_) => {}
             }
         }

@@ -59,7 +59,7 @@ pub struct ServiceFunctions {
 pub type IndexedThings = Result<Vec<(heronry_rows::Key, BareJid)>, StanzaError>;
 
 /// The state of all services.
-pub trait Hooks: Default {
+pub trait Hooks: Default + Send + 'static {
     /// The archives of accounts.
     type Archives: Archives;
 

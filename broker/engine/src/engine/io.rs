@@ -131,6 +131,8 @@ pub enum Output {
     /// Call [`Scan::read`] with the rows that are applied now, off the shard's thread because it may be slow; then call
     /// `Shard::scanned`. No other scan is put out before that.
     Scan(Box<Scan>),
+    /// Drop this off the shard's thread. It is state of a former term, and takes long to free if that had many sessions.
+    Discard(Box<dyn std::any::Any + Send>),
     /// An [`Administer`](super::Administer) request has been carried out.
     Administered {
         /// The caller's number for it.

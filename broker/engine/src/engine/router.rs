@@ -84,7 +84,7 @@ impl<H: Hooks> Router<'_, H> {
 
     /// See `Shard::follow`.
     pub fn follow(&mut self, io: &mut Io<'_>) {
-        self.forget();
+        self.forget(io);
         self.report_to_successor(io);
     }
 
@@ -424,6 +424,7 @@ impl<H: Hooks> Router<'_, H> {
     /// See `Shard::tick`.
     pub fn tick(&mut self, io: &mut Io<'_>) {
         self.end_forgotten_trials(io.elapsed);
+        self.engine.carried_over.discard_retired(io);
         self.engine.expire_holds(io);
         self.tick_patience(io);
         match self.engine.is_leading() {
@@ -523,7 +524,7 @@ impl<H: Hooks> Router<'_, H> {
     }
 
     /// Becomes a follower, and forgets everything but the deliveries in flight.
-    pub(super) fn forget(&mut self) {
+    pub(super) fn forget(&mut self, io: &mut Io<'_>) {
         if !matches!(self.engine.role, Role::Following) {
             let sessions = std::mem::take(&mut self.engine.sessions);
             let uncommitted = self.engine.pipeline.held().filter_map(|effect| match effect {
@@ -572,6 +573,6 @@ impl<H: Hooks> Router<'_, H> {
         self.engine.standby.ends_after = None;
         self.engine.meter = crate::quotas::Meter::new(&self.engine.config);
         self.engine.mqtt_index = super::mqtt_index::State::default();
-        *self.hooks = H::default();
+        io.out.push(Output::Discard(Box::new(std::mem::take(self.hooks))));
     }
 }

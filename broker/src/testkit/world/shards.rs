@@ -217,7 +217,7 @@ impl World {
                     self.network
                         .send(Party::Former(replica), to, Parcel::ToReplica(replica, term, message));
                 }
-                (Some(_), Output::Count(_)) => {}
+                (Some(_), Output::Count(_) | Output::Discard(_)) => {}
                 (Some(_), output) => panic!("who follows says {output:?}"),
                 (None, output) => self.shard_output(place, output),
             }
@@ -294,7 +294,7 @@ impl World {
             Output::Scan(scan) => self.hosts[place].scan = Some(scan),
             Output::Incident(incident) => self.incidents.push(*incident),
             Output::Audit(line) => self.audited.push(*line),
-            Output::Count(_) | Output::Stop(..) | Output::Removed(_) => {}
+            Output::Count(_) | Output::Stop(..) | Output::Removed(_) | Output::Discard(_) => {}
         }
     }
 }

@@ -56,6 +56,7 @@ struct Crowd {
     delivered: Vec<(u64, String)>,
     administered: Vec<Administered>,
     to_peers: Vec<ToPeer>,
+    discarded: Vec<Box<dyn std::any::Any + Send>>,
     to_replicas: Vec<ToReplica>,
 }
 
@@ -91,6 +92,7 @@ impl Crowd {
             delivered: Vec::new(),
             administered: Vec::new(),
             to_peers: Vec::new(),
+            discarded: Vec::new(),
             to_replicas: Vec::new(),
         };
         crowd.step(|shard, io| shard.lead(1, io).unwrap());
@@ -112,6 +114,7 @@ impl Crowd {
                 Output::Propose { .. } | Output::Actor(_) | Output::Scan(_) | Output::Recover => {
                     self.pending.push_back(output);
                 }
+                Output::Discard(state) => self.discarded.push(state),
                 Output::Peer { message, .. } => self.to_peers.push(message),
                 Output::Replica { message, .. } => self.to_replicas.push(message),
                 Output::Administered { result, .. } => self.administered.push(result),
@@ -600,4 +603,21 @@ fn many_online_users_are_counted_in_slices() {
         crowd.run();
         assert_eq!(crowd.times_heard(&answer), 1, "{users}");
     }
+}
+
+#[test]
+fn a_former_leader_leaves_it_to_its_caller_to_free_the_sessions() {
+    let mut crowd = Crowd::new(false);
+    for conn in 0..2 {
+        crowd.bind(conn, &format!("d{conn}"), true);
+        crowd.run();
+    }
+    let term = heronry_broker::link::Term { term: 9, round: 0 };
+    crowd.step(Shard::follow);
+    crowd.discarded.clear();
+    crowd.step(Shard::tick);
+    assert!(crowd.discarded.is_empty(), "the next leader may still ask for them");
+    crowd.step(|shard, io| shard.from_replica(EDGE, term, ToReplica::Safe, io));
+    crowd.step(Shard::tick);
+    assert_eq!(crowd.discarded.len(), 1);
 }

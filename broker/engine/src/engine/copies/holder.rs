@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use crate::engine::Io;
 use crate::engine::session::{GIVEN_MAX, Repeats};
+use crate::engine::{Io, Output};
 use crate::link::copies::{Change, Changed, CopyMessage};
 use crate::link::{Addressee, Attachment, Conn, Delivery, EdgeId, Knowledge, Origin, SessionId, Term, ToReplica};
 
@@ -103,7 +103,7 @@ impl HeldCopies {
                 (self.unconfirmed, self.heard_at) = (Some(leader), io.elapsed);
                 changes.into_iter().for_each(|change| self.apply(change, io.elapsed));
             }
-            CopyMessage::Current => self.keep_current(term, tenure),
+            CopyMessage::Current => self.keep_current(term, tenure, io),
             _ => {}
         }
     }
@@ -173,10 +173,13 @@ impl HeldCopies {
     }
 
     /// Drops the copies that the leader of `term` has not made in this tenure.
-    pub(super) fn keep_current(&mut self, term: Term, tenure: u64) {
+    pub(super) fn keep_current(&mut self, term: Term, tenure: u64, io: &mut Io<'_>) {
         if term >= self.term {
-            let is_current =
-                |copy: &SessionCopy| tenure == self.tenure && (copy.tenure, copy.round) == (tenure, term.round);
+            if tenure != self.tenure && !self.copies.is_empty() {
+                let all = (std::mem::take(&mut self.copies), std::mem::take(&mut self.conns));
+                io.out.push(Output::Discard(Box::new(all)));
+            }
+            let is_current = |copy: &SessionCopy| (copy.tenure, copy.round) == (tenure, term.round);
             for ((edge, conn), copy) in self.copies.extract_if(.., |_, copy| !is_current(copy)) {
                 self.conns.remove(&(copy.session.session, edge, conn));
             }

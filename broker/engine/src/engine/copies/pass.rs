@@ -122,7 +122,7 @@ impl Engine {
         }
         let tenure = self.copies.row.tenure;
         if tenure != 0 {
-            self.held_copies.keep_current(self.term, tenure);
+            self.held_copies.keep_current(self.term, tenure, io);
             self.tell_followers(None, tenure, CopyMessage::Current, io);
         }
     }

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use crate::engine::lifecycle::endings::{Ending, Subject};
 use crate::engine::session::{Queued, Session};
-use crate::engine::{Awake, BatchNo, Engine, Hooks, Io, Role, Router, SessionIndex, Sessions, Transaction};
+use crate::engine::{Awake, BatchNo, Engine, Hooks, Io, Output, Role, Router, SessionIndex, Sessions, Transaction};
 use crate::failure_domains::FailureDomains;
 use crate::link::{Attachment, Delivery, EdgeId, Knowledge, NodeId, Origin, SessionId, Term, ToReplica, UnderWay};
 use heronry_xmpp::jid::BareJid;
@@ -38,6 +38,8 @@ pub(crate) struct CarriedOver {
     lost: HashMap<SessionId, Awake<BareJid>>,
     /// The rounds in which this replica led, the last one first. One that has ended early has not woken all sessions.
     rounds: VecDeque<Round>,
+    /// The rounds that are no longer needed, until the next tick.
+    retired: Vec<Round>,
 }
 
 /// The sessions of a round as they were at its end, except those that a later round has taken up.
@@ -84,7 +86,8 @@ impl CarriedOver {
             detaching,
         });
         self.rounds.retain(|round| round.sessions.len() > 0);
-        self.rounds.truncate(ROUNDS_MAX);
+        self.retired
+            .extend(self.rounds.drain(ROUNDS_MAX.min(self.rounds.len())..));
     }
 
     /// The state of a resumable session at that edge as this replica knew it when it led, and when that was.
@@ -142,7 +145,15 @@ impl CarriedOver {
     pub(crate) fn forget(&mut self) {
         self.until = None;
         self.under_way = BTreeMap::new();
-        self.rounds.clear();
+        self.retired.extend(self.rounds.drain(..));
+    }
+
+    /// Has the sessions of the rounds that are no longer needed freed beside the shard's thread.
+    pub(crate) fn discard_retired(&mut self, io: &mut Io<'_>) {
+        if !self.retired.is_empty() {
+            io.out
+                .push(Output::Discard(Box::new(std::mem::take(&mut self.retired))));
+        }
     }
 }
 
@@ -157,12 +168,16 @@ impl Engine {
     /// a copy, so they stay. The next leader decides by [the holder's row](crate::engine::copies::HolderRow) whether they count.
     pub(crate) fn outdate_sessions(&mut self, successor: NodeId) {
         let view = self.may_copy().then(|| self.failure_domains.seen_from(successor));
-        self.carried_over.rounds.retain_mut(|round| {
+        let CarriedOver { rounds, retired, .. } = &mut self.carried_over;
+        for mut round in std::mem::take(rounds) {
             if round.interim.is_none() {
                 round.interim = view.clone().map(|view| (successor, view));
             }
-            round.interim.as_ref().is_some_and(|(known, _)| *known == successor)
-        });
+            match round.interim.as_ref().is_some_and(|(known, _)| *known == successor) {
+                true => rounds.push_back(round),
+                false => retired.push(round),
+            }
+        }
     }
 
     /// Keeps the deliveries in flight of an attachment for the next round, until its session is taken up.

@@ -68,7 +68,7 @@ impl<H: Hooks> Router<'_, H> {
         let Some(mut loading) = self.engine.loading.take() else {
             return Ok(());
         };
-        let is_done = self.load_slice(&mut loading, io).inspect_err(|_| self.forget())?;
+        let is_done = self.load_slice(&mut loading, io).inspect_err(|_| self.forget(io))?;
         if is_done && !self.engine.is_following() {
             self.engine.overload = Overload::after_failover(io.elapsed);
             self.begin_takeover(io);
@@ -83,7 +83,7 @@ impl<H: Hooks> Router<'_, H> {
 
     /// Forgets all, and reads what belongs to the shard as a whole. A sealed shard needs no more than a part of that.
     fn begin_loading(&mut self, unapplied: &[Batch], io: &mut Io<'_>) -> Result<(), RowsError> {
-        self.forget();
+        self.forget(io);
         let mut expected = Overlay::default();
         for write in unapplied.iter().flat_map(|batch| &batch.writes) {
             expected.write(0, write);

@@ -570,6 +570,7 @@ impl Evaluator {
                     let _ = answer.send(result);
                 }
             }
+            Output::Discard(state) => drop(tokio::spawn(heronry_cluster::blocking(move || drop(state)))),
             Output::Count(event) => metrics::event(event),
             Output::Incident(incident) => self
                 .around
