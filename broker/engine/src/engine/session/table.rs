@@ -83,12 +83,6 @@ impl Sessions {
         self.until.len()
     }
 
-    pub fn iter(&self, _: AllAwake) -> impl Iterator<Item = (SessionIndex, &Session)> {
-        // A slab never holds more than u32::MAX sessions: see `insert`.
-        let slab = self.slab.iter().enumerate();
-        slab.filter_map(|(n, session)| Some((SessionIndex(n as u32), session.as_deref()?)))
-    }
-
     /// The sessions that may have a stanza of a device in flight, in the order of their indexes.
     pub(crate) fn busy(&self) -> impl Iterator<Item = (SessionIndex, &Session)> {
         let words = (0u32..).zip(&self.busy).filter(|(_, word)| **word != 0);
