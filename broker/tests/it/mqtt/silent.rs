@@ -74,6 +74,27 @@ fn edges_do_as_much_for_a_new_leader_beside_many_idle_clients_as_beside_few() {
 }
 
 #[test]
+fn the_roll_call_has_few_connections_speak_in_each_tick() {
+    let mut world = world_of(Topology::Apart, 1);
+    let shard = world.shard_of(&desk("bob").bare());
+    let names = (0..).map(|n| format!("m{n}"));
+    let names = names.filter(|name| world.shard_of(&desk(name).bare()) == shard);
+    for name in Vec::from_iter(names.take(1200)) {
+        world.add_idle_client(&name, "c");
+    }
+    world.calm();
+    bobs_leader_dies(&mut world);
+    let mut silent = vec![world.silent_connections()];
+    for _ in 0..12 {
+        ticks(&mut world, 1);
+        silent.push(world.silent_connections());
+    }
+    assert_eq!((silent[0], silent[12]), (1200, 0));
+    // The rest of one edge, and a credit of the next.
+    assert!(silent.windows(2).all(|it| it[0] - it[1] <= 2 * 256), "{silent:?}");
+}
+
+#[test]
 fn a_silent_client_gets_messages_of_any_qos_at_once() {
     for qos in 0..3 {
         let mut world = world_of(Topology::Apart, 1);

@@ -2,7 +2,8 @@
 //!
 //! Busy connections attach by themselves. The shard *pulls* an idle one when its account [wakes](super::waking). An edge that
 //! owes an answer for too long is given up, and [other replicas](super::former_leader) stand in for it. After the pass, the
-//! *roll call* has all remaining connections speak, so that those which only one side knows are closed.
+//! *roll call* has all remaining connections speak, so that those which only one side knows are closed. It calls a few
+//! connections of one edge at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,12 +20,20 @@ use heronry_xmpp::stream::StreamError;
 /// Connections in one pull, and those that speak for one credit of the roll call.
 const CONNECTIONS: usize = 256;
 
+/// The time between a used credit of the roll call and the next one. Its answers share the inbox with devices' messages.
+const CALL_PAUSE: Duration = Duration::from_millis(100);
+
+/// How long an edge that does not answer its credit holds up the roll call of the others.
+const CALL_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// The edges that rows name or that have answered in this term.
 #[derive(Debug, Default)]
 pub(crate) struct Edges {
     /// What the `Lead` of this term has said.
     pub(crate) lazy: Lazy,
     known: BTreeMap<EdgeId, Edge>,
+    /// When the next edge may get a credit of the roll call.
+    next_call: Duration,
 }
 
 #[derive(Debug, Default)]
@@ -145,6 +154,9 @@ impl<H: Hooks> Router<'_, H> {
         if last {
             let edge = self.engine.hear_edge(id, io.elapsed);
             (edge.has_answered, edge.is_complete) = (true, true);
+            if std::mem::take(&mut edge.has_credit) {
+                self.engine.edges.next_call = io.elapsed;
+            }
             self.engine.taken_for_dead.remove(id);
             self.engine.stop_pulling(id);
             self.settle_edges(io);
@@ -214,7 +226,10 @@ impl<H: Hooks> Router<'_, H> {
         let edge = self.engine.hear_edge(id, io.elapsed);
         match call {
             Call::Lead => edge.has_answered = true,
-            Call::RollCall => edge.has_credit = false,
+            Call::RollCall => {
+                edge.has_credit = false;
+                self.engine.edges.next_call = io.elapsed + CALL_PAUSE;
+            }
             Call::Leading => self.clients_have_resumed(id, io),
         }
         self.settle_edges(io);
@@ -257,9 +272,10 @@ impl<H: Hooks> Router<'_, H> {
             if is_over && edge.is_swept {
                 edge.asking.clear();
             }
-            let is_due = is_over || engine.taken_for_dead.contains(*id);
+            let is_due = (is_over && io.elapsed >= engine.edges.next_call) || engine.taken_for_dead.contains(*id);
             let is_called = is_due && edge.has_answered && !edge.is_complete && !edge.is_given_up;
             if is_called && !std::mem::replace(&mut edge.has_credit, true) {
+                engine.edges.next_call = io.elapsed + CALL_TIMEOUT;
                 let credit = CONNECTIONS as u32;
                 io.send_to_edge(*id, engine.term, ToEdge::RollCall { credit });
             }

@@ -31,7 +31,7 @@ const PASS_ROWS: usize = 256;
 const PASS_SLOTS: usize = 1024;
 
 /// The pass pauses while so many accounts wait.
-const WAITING_MAX: usize = 4096;
+const WAITING_MAX: usize = 512;
 
 /// The state of a term until all its accounts are awake.
 #[derive(Debug)]
