@@ -1,5 +1,6 @@
 //! Group registry: all groups of this node.
 
+mod heirs;
 mod successors;
 
 use std::{
@@ -582,27 +583,8 @@ async fn watch_store(shared: Arc<Shared>, stalled: watch::Sender<bool>, links: H
         // Again, for whoever could take them may have been dead.
         if unwell && given.is_none_or(|given| given + GIVE_AGAIN <= Instant::now()) {
             given = Some(Instant::now());
-            give_leaderships_away(&shared, times);
+            heirs::give_leaderships_away(&shared, times);
             times += 1;
-        }
-    }
-}
-
-/// Hands every leadership to a voter that is alive: another one each time, beginning with the one that lacks least.
-fn give_leaderships_away(shared: &Shared, times: usize) {
-    for group in shared.list() {
-        if group.handed_over_from().is_none() {
-            continue;
-        }
-        let membership = group.membership();
-        let voters = membership.voters.iter().flatten().copied();
-        let alive = |node: &NodeId| *node != shared.store.node_id() && shared.peers.liveness.is_alive(*node);
-        let mut heirs: Vec<_> = voters.filter(alive).collect();
-        heirs.sort_unstable();
-        heirs.dedup();
-        heirs.sort_by_key(|node| group.lag_of(*node).unwrap_or(u64::MAX));
-        if let Some(heir) = heirs.get(times % heirs.len().max(1)) {
-            group.hand_over(*heir);
         }
     }
 }

@@ -478,6 +478,11 @@ impl Member {
         }
     }
 
+    /// See [`GroupsHandle::step_down`].
+    pub async fn step_down(&self) {
+        self.0.groups.step_down().await;
+    }
+
     /// Ends links and groups and closes the store: everything that was committed is durable when this returns.
     ///
     /// # Errors

@@ -289,8 +289,8 @@ impl Node {
         Some(StartError::Failed(format!("shard {} has stopped", stopped.shard())))
     }
 
-    /// Ends the node: no more connections, every stream ends with `system-shutdown`, sessions are committed, groups
-    /// stop, the store is closed. A second call does nothing.
+    /// Ends the node: no more connections, every stream ends with `system-shutdown`, sessions are committed,
+    /// leaderships are handed over, groups stop, the store is closed. A second call does nothing.
     #[inline(never)]
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
@@ -325,6 +325,8 @@ impl Running {
         backups.until_shipped().await;
         self.backups.abort();
         let _ = self.backups.await;
+        self.shards.settle().await;
+        self.member.step_down().await;
         self.shards.stop().await;
         if let Err(error) = self.member.shutdown().await {
             tracing::error!(%error, "the store did not take what it was given last");

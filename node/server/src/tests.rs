@@ -260,6 +260,7 @@ impl Half {
             ..
         } = self;
         drop(edge);
+        core.shards.settle().await;
         core.shards.stop().await;
         groups.shutdown().await.unwrap();
         Arc::new(store.crash())

@@ -198,6 +198,25 @@ async fn a_leadership_is_handed_over_without_a_pause_for_the_lease() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_node_that_steps_down_before_it_stops_costs_no_pause_for_the_lease() {
+    let town = three().await;
+    let (leader, group, term) = town.leader(SHARD).await;
+    group.propose(term, vec![put("a", 1)]).await.unwrap();
+    let begun = Instant::now();
+    town.groups(leader).unwrap().step_down().await;
+    town.kill(leader);
+    let (next, group, _) = town.leader(SHARD).await;
+    assert!(begun.elapsed() < Duration::from_millis(300), "{:?}", begun.elapsed());
+    assert_eq!(read(&group, "a"), Some(1));
+
+    // An heir that has just died holds up the stop only briefly.
+    town.kill(6 - leader - next);
+    let begun = Instant::now();
+    town.groups(next).unwrap().step_down().await;
+    assert!(begun.elapsed() <= Duration::from_millis(500), "{:?}", begun.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_leader_whose_heir_does_not_come_goes_on_in_the_same_term() {
     let town = three().await;
     let (leader, group, term) = town.leader(SHARD).await;

@@ -100,10 +100,8 @@ impl Shards {
         let _ = is_done.await;
     }
 
-    /// Ends the actors.
-    pub async fn stop(&self) {
-        self.ticker.abort();
-        // Outboxes drop their deliveries that are done, so that no subscriber gets one again after the next start.
+    /// Has outboxes drop their deliveries that are done, so that no subscriber gets one again after a stop.
+    pub async fn settle(&self) {
         let mut answers = Vec::new();
         for (_, inbox) in self.inboxes.iter() {
             let (request, (answer, answered)) =
@@ -116,6 +114,11 @@ impl Shards {
             answers.push(answered);
         }
         let _ = tokio::time::timeout(STOP_TIMEOUT, futures::future::join_all(answers)).await;
+    }
+
+    /// Ends the actors.
+    pub async fn stop(&self) {
+        self.ticker.abort();
         // What has not ended by then ends with its runtime.
         let _ = self.supervisor.stop_and_wait(None, Some(STOP_TIMEOUT)).await;
     }
