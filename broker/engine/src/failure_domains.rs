@@ -66,6 +66,11 @@ impl FailureDomains {
         self.has_distant_core
     }
 
+    /// The other nodes that fail together with this one.
+    pub(crate) fn close(&self) -> &[NodeId] {
+        &self.close
+    }
+
     /// The boundary between two nodes. A node of unknown location is taken to be on another machine.
     pub fn between(&self, one: NodeId, other: NodeId) -> Boundary {
         match (self.locations.get(&one), self.locations.get(&other)) {

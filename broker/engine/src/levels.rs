@@ -322,3 +322,5 @@ pub const SHARED_SALE_TIMES: u32 = 32;
 pub const FOLLOWED_OWNERS: u32 = 32;
 /// The shard of an account lends other shards its things for a list of pubsub nodes.
 pub const LENT_OWNERS: u32 = 32;
+/// The state of connected XMPP sessions in their rows, and rows of holders that contain the row before.
+pub const SAVED_SESSIONS: u32 = 32;

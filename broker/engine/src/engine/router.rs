@@ -445,6 +445,7 @@ impl<H: Hooks> Router<'_, H> {
                 self.engine.announce_to_edges(io);
                 self.tick_edges(io);
                 self.engine.copy_slice(io);
+                self.engine.save_for_split(io);
                 self.engine.begin_migrations(io);
                 self.expire_forwards(io);
                 self.resume_overdue(io);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::operations::restored::{restore_into, rows};
-use crate::sessions::promises::{at_every_step, balcony, check};
+use crate::sessions::promises::{BEFORE_ENABLED, at_every_step, balcony, check, check_resumed};
 use crate::world::World;
 use heronry_broker::link::ShardId;
 use heronry_broker::policy::{PolicyRequest, PolicyRow};
@@ -141,6 +141,7 @@ fn at_every_step_of_a_split(topology: Topology, leniency: Leniency, fault: impl 
         world.restart_edges();
         world.settle();
         world.assert_rows_in_place(6);
+        let check = if leniency.sessions_die { check } else { check_resumed };
         check(world, leniency, &(topology, step, fault));
     }
 }
@@ -163,19 +164,17 @@ fn a_leader_changes_at_every_step_of_a_split() {
     }
 }
 
-/// No former leader has the counters of a successor's sessions, so they may end with their edge. Messages do not.
+#[test]
+fn an_edge_dies_at_every_step_of_a_split() {
+    for edge in 0..2 {
+        at_every_step_of_a_split(Topology::Apart, BEFORE_ENABLED, |_, _| death(edge));
+    }
+}
+
 #[test]
 fn a_node_dies_at_every_step_of_a_split() {
-    let leniency = Leniency {
-        sessions_die: true,
-        two_may_die: false,
-        before_enabled: false,
-    };
-    for edge in 0..2 {
-        at_every_step_of_a_split(Topology::Apart, leniency, |_, _| death(edge));
-    }
     at_every_step_of_a_split(Topology::Apart, Leniency::default(), |step, _| death(2 + step % 3));
-    at_every_step_of_a_split(Topology::Together, leniency, |step, _| death(step % 3));
+    at_every_step_of_a_split(Topology::Together, BEFORE_ENABLED, |step, _| death(step % 3));
 }
 
 #[test]

@@ -499,9 +499,15 @@ fn the_copies_of_a_former_holder_are_not_used() {
 }
 
 #[test]
-fn without_a_holder_messages_are_committed_and_no_session_resumes_from_a_stale_copy() {
+fn below_the_level_of_saved_sessions_messages_without_a_holder_are_committed_and_no_stale_copy_is_used() {
     for seed in 0..4 {
         let (mut world, shard, sessions) = exposed_crowd(Topology::Machines, seed);
+        world.set_level(levels::SAVED_SESSIONS - 1);
+        world.quiet();
+        while world.node_of_leader(shard) != 2 {
+            world.fault(hand_over(shard, true));
+            world.quiet();
+        }
         (3..5).for_each(|node| world.stall_followers(node));
         // The device never gets the message, and its sender is answered.
         world.stall(Stall::Device(2));

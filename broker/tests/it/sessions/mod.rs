@@ -5,6 +5,7 @@ mod lost;
 pub(crate) mod promises;
 pub(crate) mod repeats;
 mod restarts;
+mod saved;
 mod slow;
 mod timeouts;
 mod waking;

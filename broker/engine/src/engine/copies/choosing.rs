@@ -1,7 +1,7 @@
 //! The choice of the holder: the first follower in another failure domain that offers itself.
 //!
 //! Every change of the holder begins a tenure, and commits its row before an exposed session sees anything more. A former
-//! holder's copies are thereby void, also if it never hears of that.
+//! holder's copy of a session is thereby void once the new holder has one, also if it never hears of that.
 
 use std::time::Duration;
 
@@ -45,7 +45,7 @@ impl Engine {
             (self.copies.feed.since, self.copies.claims.has_row) = (io.elapsed, true);
         } else if is_foreign && tenure != 0 {
             let tenure = self.stamp(io).0;
-            let transaction = self.write_holder(tenure, None);
+            let transaction = self.void_holder(tenure);
             self.finish(transaction, io);
         }
     }
@@ -104,7 +104,8 @@ impl Engine {
     }
 
     fn note_holder(&mut self, tenure: u64, holder: Option<EdgeId>, io: &mut Io<'_>) {
-        self.change_tenure(State::Noting, holder.map_or(0, |_| tenure));
+        let has_copies = holder.is_some() || self.feature_level >= crate::levels::SAVED_SESSIONS;
+        self.change_tenure(State::Noting, if has_copies { tenure } else { 0 });
         let mut transaction = self.write_holder(tenure, holder);
         transaction.cause(Effect::Copies(Task::Noted(tenure)));
         self.finish(transaction, io);
@@ -114,7 +115,10 @@ impl Engine {
     pub(super) fn holder_noted(&mut self, tenure: u64, io: &mut Io<'_>) {
         let copies = &mut self.copies;
         if copies.state == State::Noting && copies.row.tenure == tenure {
-            copies.state = copies.row.holder().map_or(State::Unprotected, |_| State::Copying);
+            copies.state = match copies.tenure {
+                0 => State::Unprotected,
+                _ => State::Copying,
+            };
             copies.feed.since = io.elapsed;
             self.begin_pass(io);
             self.admit_waiting(io);
@@ -132,11 +136,15 @@ impl Engine {
         if io.elapsed >= self.copies.lateness.1 + LATENESS_KEPT {
             self.copies.lateness.0 = 0;
         }
+        let is_in_rows = self.copies.is_in_rows();
+        if is_in_rows && !self.copies.feed.unsent.is_empty() {
+            self.send_changes(io);
+        }
         let timeout = CONFIRM_TIMEOUT * (1 << self.copies.lateness.0);
         let (feed, has_exposed) = (&self.copies.feed, !self.copies.exposed.is_empty());
         match (self.copies.state, self.copies.search) {
             (_, Some(search)) if io.elapsed < search.asked_at + OFFER_TIMEOUT => {}
-            (State::Copying | State::Seeking, Some(_)) => {
+            (State::Copying | State::Seeking, Some(_)) if !is_in_rows => {
                 tracing::warn!(
                     shard = self.id.0,
                     "no replica in another failure domain keeps copies of sessions"
@@ -146,7 +154,9 @@ impl Engine {
                 let next = self.stamp(io).0;
                 self.ask_for_holder(next, io);
             }
-            (State::Unprotected, Some(search)) if has_exposed => self.ask_for_holder(search.tenure, io),
+            (State::Copying | State::Unprotected, Some(search)) if has_exposed => {
+                self.ask_for_holder(search.tenure, io)
+            }
             (State::Copying, None) if feed.sent > feed.confirmed && io.elapsed >= feed.since + timeout => {
                 self.copies.lateness = (DOUBLINGS_MAX.min(self.copies.lateness.0 + 1), io.elapsed);
                 let tenure = self.stamp(io).0;

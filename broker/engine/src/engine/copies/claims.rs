@@ -66,18 +66,29 @@ impl Engine {
             (_, true) if self.copies.row.claim_all() => self.put_row(),
             (_, false) if has_sessions || self.copies.row.holder().is_some() || self.copies.row.claim_all() => {
                 let tenure = self.stamp(io).0;
-                self.write_holder(tenure, None)
+                self.void_holder(tenure)
             }
             _ => return,
         };
         self.finish(transaction, io);
     }
 
-    /// The transaction that begins a tenure with this holder.
+    /// The transaction that begins a tenure without copies.
+    pub(super) fn void_holder(&mut self, tenure: u64) -> Transaction {
+        self.next_row(tenure, None);
+        self.put_row()
+    }
+
+    /// The transaction that begins a tenure with this holder, or with the rows in its place.
     pub(super) fn write_holder(&mut self, tenure: u64, holder: Option<EdgeId>) -> Transaction {
         let claims = &mut self.copies.claims;
         claims.edges.append(&mut claims.with_holder);
+        let before = self.copies.row.clone();
         self.next_row(tenure, holder);
+        if self.feature_level >= crate::levels::SAVED_SESSIONS {
+            let nodes = self.failure_domains.close().iter().chain([&self.config.node]);
+            self.copies.row.guard(nodes.copied(), &before);
+        }
         self.put_row()
     }
 

@@ -133,14 +133,15 @@ impl Engine {
         if tenure != copies.tenure || !is_open {
             return;
         }
-        (copies.feed.confirmed, copies.feed.since, copies.search) = (number, io.elapsed, None);
+        (copies.feed.confirmed, copies.feed.since) = (number, io.elapsed);
+        copies.search.take_if(|_| !copies.row.is_in_rows);
         while let Some((_, effect)) = self.copies.held.pop_front_if(|(needed, _)| *needed <= number) {
             self.leave_gate(effect, io);
         }
     }
 
     /// The exposed session at a connection, unless it has left that in a batch that is not committed.
-    fn exposed_at(&self, edge: EdgeId, conn: Conn) -> Option<SessionIndex> {
+    pub(super) fn exposed_at(&self, edge: EdgeId, conn: Conn) -> Option<SessionIndex> {
         let exposed = self.copies.exposed.get(&(edge, conn))?;
         self.sessions.at(exposed.session, edge, conn)
     }
@@ -257,7 +258,7 @@ impl Engine {
         feed.unsent.push(Change { edge, conn, what });
         feed.unsent_bytes += size;
         feed.due = feed.sent + 1;
-        if feed.unsent_bytes >= PART_BYTES {
+        if feed.unsent_bytes >= PART_BYTES && !self.copies.is_in_rows() {
             self.send_changes(io);
         }
         size
@@ -271,6 +272,9 @@ impl Engine {
         feed.sent += 1;
         feed.unsent_bytes = 0;
         let (number, changes) = (feed.sent, std::mem::take(&mut feed.unsent));
+        if self.copies.is_in_rows() {
+            return self.save_changes(number, changes, io);
+        }
         let message = CopyMessage::Changes { number, changes };
         self.tell_followers(self.copies.row.holder(), self.copies.tenure, message, io);
     }

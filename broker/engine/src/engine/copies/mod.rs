@@ -5,7 +5,7 @@
 //! a message for an exposed connection waits at the [`gate`] until the holder has confirmed the changes that it implies. So
 //! the copy has all that the device has seen, and an edge's confirmation of a delivery says that the holder has it too.
 //!
-//! [`choosing`] finds and replaces the holder, and names it in a [`row`]. The [`pass`] copies idle sessions in the
+//! [`choosing`] finds and replaces the holder, and names it in a [`row`]. Without a holder, [`saving`] does its job. The [`pass`] copies idle sessions in the
 //! background. A new leader [`claims`] edges one by one. [`holder`] is the follower's side, and [`former_leader`](super::terms::former_leader) fetches the copies after a failure.
 
 mod choosing;
@@ -14,6 +14,7 @@ mod gate;
 mod holder;
 mod pass;
 mod row;
+mod saving;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -73,8 +74,9 @@ enum State {
     Seeking,
     /// The row that names the holder, or says that there is none, is not committed.
     Noting,
+    /// The holder or the rows get the changes.
     Copying,
-    /// There is no holder, so messages for exposed sessions are committed first.
+    /// There is no holder, and the feature level does not let the rows take its place. So messages for exposed sessions are committed first.
     Unprotected,
 }
 
@@ -114,6 +116,8 @@ pub enum Task {
     Forget(EdgeId, Conn),
     /// The row of this tenure is committed.
     Noted(u64),
+    /// The rows have the changes of this tenure up to that number.
+    Saved(u64, u64),
     /// The rows of a slice of the pass are committed.
     SliceCommitted,
     /// The holder has that slice.
@@ -189,9 +193,9 @@ impl Engine {
         !self.alone && self.feature_level >= crate::levels::COPIES && self.failure_domains.has_distant_core()
     }
 
-    /// Whether the resumable sessions of that edge need copies.
+    /// Whether the resumable sessions of that edge need copies. The row may say so after the cluster has changed.
     pub(super) fn exposes(&self, edge: EdgeId) -> bool {
-        self.may_copy() && self.fails_with(edge.node)
+        (self.may_copy() && self.fails_with(edge.node)) || (self.copies.claims.has_row && self.copies.row.guards(edge))
     }
 
     /// Has a session copied if it is exposed. To be called before the transaction gets the answer that tells the device of
@@ -240,6 +244,7 @@ impl Engine {
                 }
             }
             Task::Noted(tenure) => self.holder_noted(tenure, io),
+            Task::Saved(tenure, number) => self.copies_confirmed(tenure, number, io),
             Task::SliceCommitted => self.hold_for_copy(Effect::Copies(Task::SliceCopied), io),
             Task::SliceCopied => self.slice_copied(io),
         }

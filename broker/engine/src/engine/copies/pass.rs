@@ -120,6 +120,7 @@ impl Engine {
         for former in self.copies.pass.take().unwrap_or_default().former {
             self.tell_safe(former, io);
         }
+        self.copies.row.forget_before();
         let tenure = self.copies.row.tenure;
         if tenure != 0 {
             self.held_copies.keep_current(self.term, tenure, io);

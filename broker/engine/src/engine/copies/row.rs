@@ -2,19 +2,23 @@
 
 use prost::Message;
 
+use crate::engine::session::SessionRow;
 use crate::engine::{Engine, Io};
 use crate::link::{EdgeId, NodeId, ShardId, Term};
 use crate::rows::damaged_row;
 use crate::tables::{OwnSlot, Table, shard_key};
-use heronry_rows::{Key, RowsError};
+use heronry_rows::{Key, RowsError, Write};
 
-/// The most rows of earlier terms that a row contains.
-const EARLIER_MAX: usize = 4;
+/// How deeply a row contains earlier ones.
+const EARLIER_MAX: usize = 5;
 
 /// The row of [`Table::Holder`]. Exposed sessions are shown nothing in a tenure before its row is committed.
 ///
 /// During a takeover the row contains the one that the term has inherited. That one stays in force for each edge until the
 /// leader has [claimed](Engine::claim_edge) the edge, so the sessions of a dead edge survive a further change of the leader.
+///
+/// A tenure *guards* the edges whose sessions are exposed in it. Such a session that has no copy of this tenure is unchanged,
+/// so the row before decides about it. The fields for that are not set below feature level 32.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(in crate::engine) struct HolderRow {
     /// A stamp of the shard, so later rows have greater ones; 0 if there is no row.
@@ -38,6 +42,17 @@ pub(in crate::engine) struct HolderRow {
     /// The edges for which `earlier` is void.
     #[prost(message, repeated, tag = "9")]
     claimed: Vec<ClaimedEdge>,
+    /// The nodes of the guarded edges.
+    #[prost(uint64, repeated, tag = "10")]
+    guarded: Vec<u64>,
+    #[prost(message, optional, boxed, tag = "11")]
+    before: Option<Box<Self>>,
+    /// Whether the rows of the sessions take the place of a holder.
+    #[prost(bool, tag = "12")]
+    pub(in crate::engine) is_in_rows: bool,
+    /// In the first row of a successor: the number of shards after its split.
+    #[prost(uint32, tag = "13")]
+    split: u32,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -70,9 +85,38 @@ impl HolderRow {
             round,
             former_term: self.term,
             former_round: self.round,
-            earlier: None,
-            claimed: Vec::new(),
+            ..Self::default()
         }
+    }
+
+    /// The first row of a shard that a split into so many makes at that stamp. It voids the tenures of the ancestor.
+    pub(in crate::engine) fn of_successor(shard: ShardId, tenure: u64, split: u32) -> Write {
+        let row = Self {
+            tenure,
+            split,
+            ..Self::default()
+        };
+        Write::Put(Self::key(shard), row.encode_to_vec().into())
+    }
+
+    /// Guards the edges on these nodes.
+    pub(super) fn guard(&mut self, nodes: impl Iterator<Item = NodeId>, before: &Self) {
+        (self.guarded, self.is_in_rows) = (nodes.map(|node| node.0).collect(), self.holder().is_none());
+        self.before = before.shortened(EARLIER_MAX);
+    }
+
+    pub(super) fn guards(&self, edge: EdgeId) -> bool {
+        self.guarded.contains(&edge.node.0)
+    }
+
+    /// The row that is in force for those sessions of an edge that have no copy of this tenure.
+    pub(in crate::engine) fn before(&self, edge: EdgeId) -> Option<&Self> {
+        Some(self.before.as_ref().filter(|_| self.guards(edge))?.of(edge))
+    }
+
+    /// All exposed sessions have a copy of this tenure.
+    pub(super) fn forget_before(&mut self) {
+        self.before = None;
     }
 
     /// Keeps the row that a takeover has inherited.
@@ -87,9 +131,10 @@ impl HolderRow {
 
     fn shortened(&self, rows: usize) -> Option<Box<Self>> {
         let rest = rows.checked_sub(1)?;
-        let earlier = self.earlier.as_ref().and_then(|earlier| earlier.shortened(rest));
+        let [earlier, before] = [&self.earlier, &self.before].map(|row| row.as_ref()?.shortened(rest));
         Some(Box::new(Self {
             earlier,
+            before,
             ..self.clone()
         }))
     }
@@ -137,9 +182,11 @@ impl HolderRow {
         term >= self.term() || (lacks_copy && term >= former)
     }
 
-    /// Whether a session is still as its row says, which a resumption has written in that tenure.
-    pub(in crate::engine) fn admits_row_of(&self, tenure: u64, lacks_copy: bool) -> bool {
-        tenure > self.tenure || (lacks_copy && tenure == self.tenure)
+    /// Whether a session is still as its row says, which a resumption or a [save](super::saving) has written.
+    pub(in crate::engine) fn admits_row(&self, row: &SessionRow, lacks_copy: bool) -> bool {
+        row.tenure > self.tenure
+            || ((lacks_copy || self.is_in_rows) && row.tenure == self.tenure)
+            || (self.split != 0 && row.split == self.split)
     }
 }
 

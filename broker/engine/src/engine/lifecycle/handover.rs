@@ -119,7 +119,9 @@ impl Engine {
         if let Some(session) = self.sessions.get_mut(index) {
             // The store is read in the order of acceptance, so earlier messages have gone to other sessions.
             session.handed_over = session.handed_over.min(first - 1);
-            transaction.put(session_key(&account, session.id), &session.row());
+            let (key, edge, row) = (session_key(&account, session.id), session.edge, session.row());
+            let tenure = self.tenure_at(edge, io);
+            transaction.put(key, &SessionRow { tenure, ..row });
         }
     }
 

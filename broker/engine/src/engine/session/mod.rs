@@ -28,7 +28,7 @@ pub(crate) use inbound::{FRAMES_MAX, Inbound, Numbered};
 pub use outbound::{Item, Receipt};
 pub(crate) use outbound::{Outbound, Queued};
 pub use repeats::{REMEMBER, Repeats};
-pub(crate) use row::{ManagedRow, OriginRow, SessionFlagsRow, queue_prefix};
+pub(crate) use row::{DeliveryRow, ManagedRow, OriginRow, SessionFlagsRow, queue_prefix};
 pub use row::{QueueRow, SessionRow, WAITING, queue_key, session_key};
 
 /// The most origins of recent deliveries that go into a session's row, and with it from one edge to the next.
@@ -371,6 +371,8 @@ impl Session {
             handed_over: self.handed_over,
             bound_at: self.bound_at,
             tenure: 0,
+            split: 0,
+            unreleased: Vec::new(),
             grant: self.identity.grant().cloned().map(Box::new),
         }
     }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::identity::LoginGrant;
-use crate::link::{Interests, Origin, Serial, SessionFlags, SessionId};
+use crate::link::{Addressee, Delivery, Interests, Origin, Serial, SessionFlags, SessionId};
 use crate::tables::{Table, account_key};
 use heronry_rows::{Key, Timestamp};
 use heronry_xmpp::jid::{BareJid, FullJid, Jid};
@@ -52,13 +52,47 @@ pub struct SessionRow {
     /// As in [`Session`](super::Session). Not below feature level 8.
     #[prost(uint32, tag = "15")]
     pub(crate) bound_at: u32,
-    /// Set by a resumption at an exposed edge: the counters hold until the holder of this tenure has a copy of the session.
+    /// Set when an exposed session is resumed or saved: the counters hold until the holder of this tenure has a copy of it.
     /// Not below feature level 30.
     #[prost(uint64, tag = "16")]
     pub(crate) tenure: u64,
+    /// Set when it is saved for a split into so many shards: the counters hold for the successor that gets the session.
+    #[prost(uint32, tag = "17")]
+    pub(crate) split: u32,
+    /// The deliveries that were in flight when it was saved.
+    #[prost(message, repeated, tag = "18")]
+    pub(crate) unreleased: Vec<DeliveryRow>,
     /// What its last login has given. Not below feature level 12.
     #[prost(message, optional, boxed, tag = "120")]
     pub(crate) grant: Option<Box<LoginGrant>>,
+}
+
+/// A [`Delivery`] at rest. Not below feature level 32.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct DeliveryRow {
+    #[prost(uint64, tag = "1")]
+    seq: u64,
+    #[prost(message, required, tag = "2")]
+    item: QueueRow,
+}
+
+impl DeliveryRow {
+    pub(crate) fn new(delivery: &Delivery, device: &FullJid) -> Self {
+        let (seq, item) = (delivery.seq, QueueRow::new(&Item::of(delivery, device), true));
+        Self { seq, item }
+    }
+
+    /// `None` if its stanza is damaged.
+    pub(crate) fn delivery(&self) -> Option<Delivery> {
+        let Item { origin, at, stanza } = self.item.item()?;
+        Some(Delivery {
+            seq: self.seq,
+            origin,
+            at,
+            stanza,
+            to: Addressee::Named,
+        })
+    }
 }
 
 /// [`Origin`] at rest.

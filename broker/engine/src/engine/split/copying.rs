@@ -144,6 +144,7 @@ impl Engine {
 /// Stops copying and mirroring. Returns the deletions of all copies.
 pub(super) fn discard(split: &mut Splitting) -> Vec<Write> {
     (split.row.target, split.row.cursor, split.row.is_torn) = (0, None, false);
+    split.passes = Default::default();
     let successors = split.successors.take();
     let slots = successors.iter().flat_map(|successors| successors.slots(Heirs::All));
     slots.map(|slot| slot.deletion(0..u8::MAX)).collect()

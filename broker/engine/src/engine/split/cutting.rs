@@ -2,6 +2,7 @@
 
 use super::SplitRow;
 use super::copying::BATCH_BYTES;
+use crate::engine::copies::HolderRow;
 use crate::engine::lifecycle::endings::Endings;
 use crate::engine::operations::scans::Scans;
 use crate::engine::{Engine, Hooks, Io, Output, Role, Router, Service as _, Transaction};
@@ -86,6 +87,11 @@ impl<H: Hooks> Router<'_, H> {
         };
         writes.extend(shards.iter().map(|shard| row.write(*shard)));
         writes.extend(shards.iter().filter_map(|shard| engine.standby.write(*shard)));
+        let new_shards = Vec::from_iter(shards.into_iter().filter(|shard| *shard != engine.id));
+        if !is_dormant && !engine.alone && engine.feature_level >= crate::levels::COPIES {
+            let first_row = |shard: &ShardId| HolderRow::of_successor(*shard, at.0, row.shards);
+            writes.extend(new_shards.iter().map(first_row));
+        }
         writes.extend(deletions(engine.own_slot()).into_iter().filter(|_| !is_dormant));
         let only = |slot: OwnSlot| slot.number()..slot.number() + 1;
         let successor = |shard: ShardId| Successor {
@@ -96,9 +102,8 @@ impl<H: Hooks> Router<'_, H> {
                 only(map.own_slot(shard)),
             ],
         };
-        let new_shards = shards.into_iter().filter(|shard| *shard != engine.id);
         let cut = Cut {
-            successors: new_shards.map(successor).collect(),
+            successors: new_shards.into_iter().map(successor).collect(),
             batch: Batch { at, writes },
         };
         engine.split.is_ending = true;

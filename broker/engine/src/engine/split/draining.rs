@@ -71,6 +71,7 @@ impl<H: Hooks> Router<'_, H> {
         self.engine.store_all_waiting(io);
         let has_deliveries = self.engine.keep_deliveries(io);
         let effects = self.drain_effects(io);
+        let has_changed = self.engine.save_for_split(io) || has_deliveries;
         let engine = &*self.engine;
         let is_early = |drain: &Drain| io.elapsed < drain.since + ANSWERS_AWAITED;
         let unanswered = match engine.split.drain.as_ref().is_some_and(is_early) {
@@ -78,7 +79,7 @@ impl<H: Hooks> Router<'_, H> {
             false => 0,
         };
         let in_memory = engine.commands.announcements() + engine.components.presence_walks() + engine.copies.backlog();
-        effects + engine.pipeline.uncommitted() + (unanswered + in_memory + usize::from(has_deliveries)) as u64
+        effects + engine.pipeline.uncommitted() + (unanswered + in_memory + usize::from(has_changed)) as u64
     }
 }
 

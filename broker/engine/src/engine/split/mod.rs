@@ -1,6 +1,7 @@
 //! The shard's side of a [split](crate::split): its row, and the steps that change it.
 //!
 //! - [`copying`] fills the own slots of the successors, and keeps them current;
+//! - [`sessions`] saves the state of the connected sessions that go to new shards;
 //! - [`draining`] finishes the work that is only in memory or between two shards;
 //! - [`cutting`] seals the shard, makes its last batch, and lets the successors begin together.
 //!
@@ -9,6 +10,7 @@
 pub(super) mod copying;
 pub(super) mod cutting;
 mod draining;
+mod sessions;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -84,6 +86,7 @@ pub(super) struct Splitting {
     pub(super) successors: Option<Box<Successors>>,
     /// The last batch of the newest slice of copies.
     slice: BatchNo,
+    passes: sessions::Passes,
     /// Set while the edges are paused and the shard is not sealed.
     drain: Option<Drain>,
     /// Counts the messages of edges and other shards.
@@ -112,6 +115,11 @@ impl Splitting {
     /// What the ids of sessions add to the shard's term, so that they are higher than those of its ancestors.
     pub(super) fn terms_before(&self) -> u64 {
         self.row.terms_before
+    }
+
+    /// The number of shards after the split that is under way; 0 without one.
+    pub(super) fn target(&self) -> u32 {
+        self.row.target
     }
 
     fn phase(&self) -> Phase {
@@ -153,10 +161,10 @@ impl Engine {
         Ok(())
     }
 
-    /// A shard is not ready for a drain before all its accounts are awake.
+    /// A shard is not ready for a drain before all its accounts are awake, and most of its sessions are saved.
     fn split_phase(&self) -> Phase {
         match self.split.phase() {
-            Phase::Ready if self.takeover.is_some() => Phase::Copying,
+            Phase::Ready if self.takeover.is_some() || !self.has_saved_most() => Phase::Copying,
             phase => phase,
         }
     }
@@ -198,6 +206,7 @@ impl<H: Hooks> Router<'_, H> {
             return io.out.push(Output::Administered { ticket, result });
         }
         if !engine.split.is_ending && step.attempt.saturating_add(1) >= engine.split.row.attempts {
+            self.engine.continue_saving(io);
             self.take_split_step(step, io);
         }
         let phase = self.engine.split_phase();
@@ -271,6 +280,7 @@ impl<H: Hooks> Router<'_, H> {
         } else if split.successors.is_some() {
             self.engine.copy_slice(io);
             self.engine.continue_keeping_deliveries(io);
+            self.engine.continue_saving(io);
         }
     }
 }

@@ -3,7 +3,7 @@
 //! Rows record that a session exists, but not its device's progress. When the edge is gone, the next leader queries
 //! those replicas ([`ToReplica::Missing`]) before it takes the session up, so that no device receives a notification
 //! twice. A former leader has reported its deliveries in flight, and a row names the holder. One query is open at a time.
-//! A missing answer costs `attach_timeout` once, and the sessions that only that replica knew.
+//! A session that the holder lacks is asked for again, by the row before. A missing answer costs `attach_timeout` once, and the sessions that only that replica knew.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
@@ -34,14 +34,17 @@ pub(crate) struct FormerLeaders {
     /// The replicas that have died, or have left a query unanswered.
     silent: BTreeSet<EdgeId>,
     /// The sessions to ask about, by the edge that had them.
-    missing: BTreeMap<EdgeId, Vec<SessionId>>,
+    missing: BTreeMap<Place, Vec<SessionId>>,
     query: Option<Query>,
 }
+
+/// An edge, and how many tenures, from the last one back, are known to have no copy of some of its sessions.
+type Place = (EdgeId, usize);
 
 /// A query about sessions of one edge.
 #[derive(Debug, Default)]
 struct Query {
-    edge: Option<EdgeId>,
+    place: Option<Place>,
     sessions: Vec<SessionId>,
     /// The replicas that have been queried.
     asked: BTreeSet<EdgeId>,
@@ -75,7 +78,8 @@ impl KnownHere<'_> {
 }
 
 impl Query {
-    /// Takes the newest state that any replica has of a session, unless its device may have seen more since.
+    /// Takes the newest state that any replica has of a session, unless its device may have seen more since. It stays
+    /// missing if the row before decides.
     fn state_of(&mut self, found: &Found, here: KnownHere<'_>) -> State {
         if found.row.detached_until != 0 || !found.is_resumable() {
             return State::Unknown;
@@ -85,17 +89,21 @@ impl Query {
         let held = here.copies.attachment(here.row.tenure, found.id, edge, conn);
         let of_copies = here.copies.knowledge_of(here.row.tenure).filter(|_| here.is_holder);
         // A session for which no copy has come is then known to have none.
-        let has_all_copies = of_copies.is_some() || self.holder.is_some_and(|it| !self.unanswered.contains(&it));
+        let lacks_copy = match here.row.is_in_rows {
+            true => found.row.tenure < here.row.tenure,
+            false => of_copies.is_some() || self.holder.is_some_and(|it| !self.unanswered.contains(&it)),
+        };
         let known = [
             self.attached.remove(&(found.id, conn)),
             led.filter(|(_, it)| it.conn == conn),
             of_copies.zip(held),
         ];
         match known.into_iter().flatten().max_by_key(|(knowledge, _)| *knowledge) {
-            Some((newest, attachment)) if newest.is_copy || here.row.admits_state_of(newest.term, has_all_copies) => {
+            Some((newest, attachment)) if newest.is_copy || here.row.admits_state_of(newest.term, lacks_copy) => {
                 State::Known(Box::new(attachment))
             }
-            _ if here.row.admits_row_of(found.row.tenure, has_all_copies) => State::AsInRow,
+            _ if here.row.admits_row(&found.row, lacks_copy) => State::AsInRow,
+            _ if lacks_copy && here.row.before(edge).is_some() => State::Missing,
             _ => State::Unknown,
         }
     }
@@ -115,7 +123,7 @@ impl FormerLeaders {
 
     /// An edge will not attach a session.
     pub(super) fn lacks(&mut self, edge: EdgeId, session: SessionId) {
-        self.missing.entry(edge).or_default().push(session);
+        self.missing.entry((edge, 0)).or_default().push(session);
     }
 
     /// Whether another query can begin.
@@ -143,20 +151,20 @@ impl FormerLeaders {
     }
 
     /// Takes the next sessions of one edge that are missing.
-    fn next_missing(&mut self, max: usize) -> Option<(EdgeId, Vec<SessionId>)> {
+    fn next_missing(&mut self, max: usize) -> Option<(Place, Vec<SessionId>)> {
         let mut first = self.missing.first_entry()?;
-        let (edge, left) = (*first.key(), first.get().len().saturating_sub(max));
+        let (place, left) = (*first.key(), first.get().len().saturating_sub(max));
         let sessions = first.get_mut().split_off(left);
         if left == 0 {
             first.remove();
         }
-        Some((edge, sessions))
+        Some((place, sessions))
     }
 }
 
 impl Engine {
-    fn known_here(&self, edge: EdgeId) -> KnownHere<'_> {
-        let row = self.copies.inherited.of(edge);
+    fn known_here(&self, (edge, back): Place) -> KnownHere<'_> {
+        let row = (0..back).fold(self.copies.inherited.of(edge), |row, _| row.before(edge).unwrap_or(row));
         KnownHere {
             carried_over: &self.carried_over,
             copies: &self.held_copies,
@@ -167,19 +175,19 @@ impl Engine {
 
     /// Begins the next query. The sessions that no other replica can know better are settled at once.
     fn begin_query(&mut self) -> Option<Query> {
-        let (edge, sessions) = self
+        let (place, sessions) = self
             .takeover
             .as_mut()?
             .replicas
             .next_missing(self.config.recovery_slice)?;
-        let (takeover, here) = (self.takeover.as_ref()?, self.known_here(edge));
+        let (takeover, here) = (self.takeover.as_ref()?, self.known_here(place));
         let may_ask = !self.alone && self.feature_level >= crate::levels::LOST_SESSIONS;
         let is_asked_for = |found: &Found| {
             may_ask && found.is_resumable() && found.row.detached_until == 0 && !here.has_current(found)
         };
         let (asked, settled) = (sessions.into_iter()).partition(|it| takeover.found(*it).is_some_and(is_asked_for));
         let query = |sessions| Query {
-            edge: Some(edge),
+            place: Some(place),
             sessions,
             ..Query::default()
         };
@@ -189,17 +197,17 @@ impl Engine {
 
     /// Sends a query to the replicas that have not had it. Returns whether its answers are still awaited.
     fn send_query(&self, query: &mut Query, io: &mut Io<'_>) -> bool {
-        let Some((edge, takeover)) = query.edge.zip(self.takeover.as_ref()) else {
+        let Some((place, takeover)) = query.place.zip(self.takeover.as_ref()) else {
             return false;
         };
-        let (replicas, here, limits) = (&takeover.replicas, self.known_here(edge), &self.config.limits);
+        let (replicas, here, limits) = (&takeover.replicas, self.known_here(place), &self.config.limits);
         let holder = here.row.holder().filter(|_| !here.is_holder);
         for to in replicas.former.iter().copied().chain(holder) {
             if !replicas.silent.contains(&to) && query.asked.insert(to) {
                 query.unanswered.insert(to);
                 query.answered_by = (io.elapsed + limits.attach_timeout, io.elapsed + limits.forward_timeout);
                 let message = ToReplica::Missing {
-                    edge,
+                    edge: place.0,
                     sessions: query.sessions.clone(),
                     last: true,
                     tenure: if Some(to) == holder { here.row.tenure } else { 0 },
@@ -217,19 +225,21 @@ impl Engine {
 
     /// Settles the sessions of a query with the answers so far.
     fn end_query(&mut self, mut query: Query) {
-        let Some(edge) = query.edge else { return };
+        let Some((edge, back)) = query.place else { return };
         for session in std::mem::take(&mut query.sessions) {
             let found = self.takeover.as_ref().and_then(|it| it.found(session));
             // Its edge may have attached it after all.
             let Some(found) = found.filter(|found| matches!(found.state, State::Missing)) else {
                 continue;
             };
-            let state = query.state_of(found, self.known_here(edge));
+            let state = query.state_of(found, self.known_here((edge, back)));
             if let State::Known(attachment) = &state {
                 self.keep_attached(attachment);
             }
-            if let Some(takeover) = &mut self.takeover {
-                takeover.settle(session, state);
+            let Some(takeover) = &mut self.takeover else { return };
+            match state {
+                State::Missing => (takeover.replicas.missing.entry((edge, back + 1)).or_default()).push(session),
+                state => takeover.settle(session, state),
             }
         }
         if let Some(takeover) = &mut self.takeover {

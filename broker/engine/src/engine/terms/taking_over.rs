@@ -205,9 +205,11 @@ impl<H: Hooks> Router<'_, H> {
             _ if found.row.detached_until != 0 => (unattached(found, io), None, Next::Nothing),
             State::Known(attachment) => (unattached(found, io), Some(*attachment), Next::Detach),
             State::AsInRow => {
+                let unreleased = found.row.unreleased.iter().filter_map(|it| it.delivery()).collect();
                 let session = unattached(found, io);
                 let attachment = Attachment {
                     presence: session.presence.clone().filter(|_| has_presence),
+                    unreleased,
                     ..session.attachment([])
                 };
                 (session, Some(attachment), Next::Detach)

@@ -108,7 +108,7 @@ pub(super) enum State {
     Orphaned(Box<Attachment>),
     /// A replica knows it in place of its edge.
     Known(Box<Attachment>),
-    /// Its device has not been told of the resumption that has written its row.
+    /// Its device has seen nothing since a resumption or a save has written its row.
     AsInRow,
     /// Its counters are lost.
     Unknown,
