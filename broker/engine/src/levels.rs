@@ -324,3 +324,5 @@ pub const FOLLOWED_OWNERS: u32 = 32;
 pub const LENT_OWNERS: u32 = 32;
 /// The state of connected XMPP sessions in their rows, and rows of holders that contain the row before.
 pub const SAVED_SESSIONS: u32 = 32;
+/// Rows for the sockets that may outlive the publication of their wills.
+pub const CLOSING_SOCKETS: u32 = 32;

@@ -54,7 +54,7 @@ pub(crate) fn heirs(config: &Config, table: Table, rest: &[u8], value: Option<&V
                 Heirs::OfClient(jid::slot(account_of(client)), jid::slot(client))
             })
         }
-        Table::MqttFilterLabel => Heirs::All,
+        Table::MqttClosing | Table::MqttFilterLabel => Heirs::All,
         Table::MqttFleet
         | Table::MqttPayload
         | Table::MqttProgress

@@ -270,6 +270,8 @@ pub enum Table {
     MqttSequenced = 117,
     /// (client): its will has not returned from its topic. Written by the shard.
     MqttWill = 118,
+    /// (edge, connection): the shard has lately ended it with a will; (edge): any of its connections. Written by the shard.
+    MqttClosing = 186,
     /// A payload that several queues hold, its holders, and when they are looked at. Written by the shard.
     MqttPayload = 119,
     /// (provider, kind, name): keys, identities, contracts and counts, with their indexes. Written by the trust provider.

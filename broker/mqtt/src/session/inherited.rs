@@ -120,6 +120,7 @@ impl MqttService<'_> {
     /// See [`Clients::edge_answered`](heronry_broker_engine::engine::hooks::Clients::edge_answered).
     pub(super) fn inherit_edge(&mut self, edge: EdgeId, io: &mut Io<'_>) {
         if self.mqtt.sessions.inherited.answered.insert(edge) {
+            self.pull_closing(edge);
             self.review_awake();
             self.inherit_wanted(io);
         }

@@ -323,6 +323,7 @@ impl MqttService<'_> {
         };
         client.state = State::Disconnected;
         let (identity, is_restored) = (client.identity.clone(), std::mem::take(&mut client.may_miss_restore));
+        let socket = (client.edge, client.conn);
         self.mqtt.sessions.inherited.forget(client.edge, client.conn);
         let mut transaction = transaction_of(name);
         self.engine.note_confirmed(&mut transaction);
@@ -336,6 +337,9 @@ impl MqttService<'_> {
         (row.left_at, row.sent, row.is_restored) = (now, sent, is_restored);
         row.left_in = self.engine.term().ordinal();
         row.will.take_if(|_| wish.discard_will || ending.wish.discard_will);
+        if ending.reason != Reason::SUCCESS && row.will.is_some() {
+            self.note_closing(&mut transaction, socket);
+        }
         if wish.is_outage && row.will.is_some() {
             row.will_grace = self.will_grace();
         }
@@ -435,6 +439,7 @@ impl MqttService<'_> {
         self.expire_checks(io);
         self.inherit_wanted(io);
         self.tick_wills(io);
+        self.tick_closing(io);
         self.tick_fleets(io);
         let is_over = |by: &mut std::time::Duration| *by <= io.elapsed && !self.engine.has_long_waits();
         if self.mqtt.sessions.resume_by.take_if(is_over).is_some() {

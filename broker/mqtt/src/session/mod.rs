@@ -3,7 +3,7 @@
 //!
 //! `clients` has those that are in memory, `waking` reads the others from their rows, and `unfinished` finds those that a new leader needs.
 //! `lifecycle` connects and ends them, `takeover` asks both connections before one replaces the other, `wills`
-//! publishes wills. The `sequencer` keeps a connection's `requests` in order and publishes its messages, with QoS 2
+//! publishes wills, and `closing` sees that their sockets end. The `sequencer` keeps a connection's `requests` in order and publishes its messages, with QoS 2
 //! `exactly_once`; `subscribing` is for filters. `delivering` finds a message's subscribers in the `index`,
 //! and `queue` has their unacknowledged deliveries: in memory (`rowless`) or as rows, which may share `payloads`.
 //! `packet_ids` numbers them.
@@ -20,6 +20,7 @@
 
 mod backlog;
 mod clients;
+mod closing;
 mod commands;
 mod consuming;
 mod counters;
@@ -116,6 +117,7 @@ pub struct Sessions {
     unheard_at: u64,
     /// Connections that are being checked for others that want their session.
     checks: BTreeMap<Box<str>, takeover::Check>,
+    closing: closing::Closing,
     wills: wills::Wills,
     resending: resent::Resending,
     fleets: fleet::Fleets,

@@ -309,8 +309,9 @@ impl MqttService<'_> {
         }
     }
 
-    /// Reads the wills that have not returned, at the start of a term.
+    /// Reads the wills that have not returned and the sockets that may outlive theirs, at the start of a term.
     pub(crate) fn load_wills(&mut self, io: &Io<'_>) -> Result<(), RowsError> {
+        self.load_closing(io)?;
         let prefix = will_key(self.engine.own_slot(), "");
         for_each_row(io.rows, &prefix, |key, value| {
             let (name, row) = (

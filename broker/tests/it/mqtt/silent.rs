@@ -208,3 +208,57 @@ fn a_socket_whose_will_is_published_closes_as_soon_as_a_new_leader_hears_its_edg
         assert_eq!(world.reason(device), Reason::SERVER_BUSY, "{fault:?}");
     }
 }
+
+/// A world in which no roll call follows a background pass, with a watcher of wills and a device that has one.
+fn without_passes(seed: u64) -> (World, usize, usize) {
+    let mut world = world_of(Topology::Apart, seed);
+    world.configure(|config| config.will_grace = Duration::ZERO);
+    let watcher = world.subscriber("ann/watch", "will", 1);
+    let device = world.client_with("bob/c", with_will(lasting(100), 0));
+    world.calm();
+    world.pass_held_for = Duration::from_secs(3600);
+    (world, watcher, device)
+}
+
+#[test]
+fn a_socket_whose_notice_has_died_with_its_leader_closes_as_soon_as_its_edge_answers() {
+    for failovers in 1..3 {
+        let (mut world, watcher, device) = without_passes(failovers);
+        let edge = world.clients[device].edge.unwrap();
+        // Clients take turns among the two edges. This one stays silent.
+        world.client("ann/other");
+        let bystander = world.client("bob/idle");
+        world.stall(Stall::Edge(edge));
+        world.client("bob/c");
+        ticks(&mut world, 12);
+        assert_eq!(world.got(watcher), ["will gone"]);
+        (0..failovers).for_each(|_| bobs_leader_dies(&mut world));
+        world.go_on();
+        assert_eq!(world.reason(device), Reason::SESSION_TAKEN_OVER);
+        assert_eq!(world.clients[bystander].edge, Some(edge));
+        assert!(world.silent_connections() > 0);
+        (0..100).for_each(|_| world.sleep(1));
+        assert_eq!(world.rows_in(Table::MqttClosing), 0);
+    }
+}
+
+#[test]
+fn a_socket_whose_will_is_published_closes_as_soon_as_a_leader_that_has_started_since_hears_its_edge() {
+    for splits in [false, true] {
+        let (mut world, watcher, device) = without_passes(1);
+        let edge = world.clients[device].edge.unwrap();
+        world.cut_off(edge);
+        world.notice_cut();
+        (0..70).for_each(|_| world.sleep(1));
+        assert_eq!(world.got(watcher), ["will gone"]);
+        if splits {
+            let held = std::mem::take(&mut world.pass_held_for);
+            world.split(12);
+            world.pass_held_for = held;
+        }
+        world.mend_cut();
+        // In this topology the next leader is a new process.
+        bobs_leader_dies(&mut world);
+        assert_eq!(world.reason(device), Reason::SERVER_BUSY, "{splits}");
+    }
+}

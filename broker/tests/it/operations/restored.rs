@@ -270,6 +270,7 @@ fn what_users_had_is_there_after_a_restore_and_no_table_is_forgotten() {
     seen.extend([Table::MqttKeptRoute as u8, Table::MqttShaped as u8]);
     // A backup has no wills.
     seen.insert(Table::MqttWill as u8);
+    seen.insert(Table::MqttClosing as u8);
     // A restored cluster has its own splits.
     seen.extend([Table::Split as u8, Table::Standby as u8, Table::MqttSplit as u8]);
     // And its own holders of copies.

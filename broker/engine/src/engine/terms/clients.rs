@@ -33,6 +33,16 @@ impl TakenForDead {
 }
 
 impl Engine {
+    /// Whether an edge counts as dead, and not all of its connections have spoken since.
+    pub fn is_taken_for_dead(&self, edge: EdgeId) -> bool {
+        self.taken_for_dead.contains(edge)
+    }
+
+    /// Has the roll call of an edge begin as soon as the edge answers.
+    pub fn hurry_roll_call(&mut self, edge: EdgeId) {
+        self.taken_for_dead.insert(edge);
+    }
+
     /// Whether the `Lead` of this term has let idle MQTT clients stay silent.
     pub fn are_clients_lazy(&self) -> bool {
         self.edges.lazy.mqtt
