@@ -94,6 +94,11 @@ impl Shard {
         self.engine.is_leading()
     }
 
+    /// Whether a new leader's background pass is under way, and whether its roll call is.
+    pub fn pass_and_roll_call(&self) -> (bool, bool) {
+        self.engine.pass_and_roll_call()
+    }
+
     /// Whether this replica follows: another one leads, or none does.
     pub fn is_following(&self) -> bool {
         self.engine.is_following()

@@ -4,7 +4,6 @@
 use std::sync::atomic::Ordering;
 
 use futures::FutureExt as _;
-use heronry_cluster::map::METADATA;
 use heronry_node_runtime::health::Kind;
 
 use super::{
@@ -76,16 +75,7 @@ impl Plant {
     /// Has every shard handed over to that core.
     fn hand_over_to(&self, core: HostId) {
         let heir = heronry_cluster::NodeId(core.into());
-        for (node, runtime) in self
-            .world
-            .hosts
-            .values()
-            .filter_map(|host| host.node().zip(host.runtime()))
-        {
-            let _context = runtime.enter();
-            let shards = node.groups.list().into_iter().filter(|group| group.shard() != METADATA);
-            shards.for_each(|group| group.hand_over(heir));
-        }
+        self.world.hosts.values().for_each(|host| host.hand_over(heir));
     }
 
     /// The term of each shard. Another one begins whenever a link of its leader takes another way.

@@ -38,6 +38,9 @@ use super::{
 /// How long a device waits for an answer before it takes the connection for lost.
 pub(super) const PATIENCE: Duration = Duration::from_secs(8);
 
+/// The silence after which a device asks whether its connection lives.
+pub(super) const PING_AFTER: Duration = Duration::from_secs(1);
+
 /// Of every account.
 pub(super) const PASSWORD: &str = "wherefore";
 
@@ -117,8 +120,16 @@ pub(super) struct Identity {
     pub(super) resource: String,
     /// Whom it talks to; nobody: it reads and writes a row of its account instead, which others of its account do too.
     pub(super) friends: Vec<BareJid>,
+    /// The idle accounts that get a third of its messages. A device whose own account is among them only listens.
+    pub(super) sleepers: Vec<BareJid>,
     /// For how long its session is to wait for it, seconds.
     pub(super) resume_seconds: u32,
+}
+
+impl Identity {
+    fn is_sleeper(&self) -> bool {
+        self.sleepers.contains(&self.account)
+    }
 }
 
 /// A device.
@@ -406,7 +417,7 @@ impl Device {
                     acknowledged: sm::Counter::ZERO,
                     unacknowledged: VecDeque::new(),
                 });
-                if !self.identity.friends.is_empty() {
+                if !self.identity.friends.is_empty() || self.identity.is_sleeper() {
                     self.say(&Stanza::new(Kind::Presence(PresenceType::Available), []), None, out);
                 }
                 for message in std::mem::take(&mut self.again) {
@@ -535,10 +546,16 @@ impl Device {
     /// Does whatever comes next.
     fn act(&mut self, live: &Live, out: &mut Vec<u8>) -> Option<Over> {
         let unsettled = !self.is_settled(live);
-        if unsettled && live.heard.elapsed() > PATIENCE {
+        if (unsettled || self.identity.is_sleeper()) && live.heard.elapsed() > PATIENCE {
             return Some(Over::Lost);
         }
         if !matches!(live.phase, Phase::Online(_)) {
+            return None;
+        }
+        if self.identity.is_sleeper() {
+            if live.heard.elapsed() > PING_AFTER {
+                out.extend(Nonza::Request.to_bytes());
+            }
             return None;
         }
         if self.devices.is_over() {
@@ -582,7 +599,9 @@ impl Device {
     }
 
     fn message(&mut self) -> Message {
-        let friends = &self.identity.friends;
+        let Identity { friends, sleepers, .. } = &self.identity;
+        let is_for_sleeper = !sleepers.is_empty() && self.random.u8(..3) == 0;
+        let friends = if is_for_sleeper { sleepers } else { friends };
         let friend = friends[self.random.usize(..friends.len())].clone();
         Message {
             id: self.name_next(),

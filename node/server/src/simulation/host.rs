@@ -14,7 +14,12 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use heronry_cluster::{MemoryStore, NodeId, TimeOfDay, map::ClusterMap, transport::Net as _};
+use heronry_broker::shard::Shard;
+use heronry_cluster::{
+    MemoryStore, NodeId, TimeOfDay,
+    map::{ClusterMap, METADATA},
+    transport::Net as _,
+};
 use heronry_node_clock::Clock;
 use heronry_node_config::{Begins, Config};
 use heronry_node_runtime::{links::flush_now, shard::tell_now};
@@ -235,6 +240,23 @@ impl Host {
     pub(super) fn map(&self) -> Option<Arc<ClusterMap>> {
         let map = self.node()?.member()?.map();
         map.borrow().clone()
+    }
+
+    /// Whether it leads a shard of which this holds.
+    pub(super) fn leads(&self, holds: impl Fn(&Shard) -> bool) -> bool {
+        self.node().is_some_and(|node| {
+            let mut inboxes = node.broker.router.inboxes().iter();
+            inboxes.any(|(_, inbox)| inbox.inspect(|shard| shard.is_leading() && holds(shard)) == Some(true))
+        })
+    }
+
+    /// Hands the shards that it leads over to that core.
+    pub(super) fn hand_over(&self, heir: NodeId) {
+        if let Some((node, runtime)) = self.node().zip(self.runtime()) {
+            let _context = runtime.enter();
+            let shards = node.groups.list().into_iter().filter(|group| group.shard() != METADATA);
+            shards.for_each(|group| group.hand_over(heir));
+        }
     }
 
     pub(super) fn store(&self) -> &MemoryStore {

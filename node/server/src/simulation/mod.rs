@@ -33,6 +33,7 @@
 //! | `cuts.rs` | stories of single links that are cut for long |
 //! | `tenants.rs` | stories of added domains and their quotas |
 //! | `registration.rs` | a story of a registration key |
+//! | `relapse.rs` | the death of a new leader in its background work |
 //! | `weather.rs` | what goes wrong, when |
 //! | `world.rs` | all of them |
 
@@ -51,6 +52,7 @@ mod mqtt;
 mod net;
 mod plant;
 mod registration;
+mod relapse;
 mod roamer;
 mod shadow;
 mod sparkplug;
@@ -165,10 +167,13 @@ fn part(part: u64) {
             println!("part {part}: {} of {seeds} seeds, {:?}", count + 1, began.elapsed());
         }
     }
-    for (feature, troubles) in met {
+    for (feature, troubles) in &met {
         println!("part {part}: {feature} met {troubles:?}");
     }
     assert!(failed.is_empty(), "of {seeds} seeds these failed: {failed:?}");
+    let met = met.remove("all worlds").unwrap_or_default();
+    let has_hit = met.keys().any(|trouble| trouble.starts_with("KilledIn"));
+    assert!(has_hit || met.get("Relapse") < Some(&5), "no relapse has hit: {met:?}");
 }
 
 #[test]

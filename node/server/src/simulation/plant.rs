@@ -49,7 +49,7 @@ impl Plant {
     fn start(mut world: World) -> Self {
         world.found();
         world.until("no shard moves", |world| world.hosts.values().all(is_placed));
-        world.people();
+        world.people(0);
         let clients = world.edges().into_iter().cycle().take(CLIENTS).enumerate();
         let clients: Vec<_> = clients
             .map(|(number, edge)| MqttClient::new(format!("meter{number}"), edge))

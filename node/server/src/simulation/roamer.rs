@@ -1,8 +1,10 @@
 //! A roaming MQTT client: a persistent session that connects at any edge, drops its connection now and then, and
 //! repeats what was not answered. It publishes bursts across topics with every QoS, and subscribes to retained counters
-//! while they change, to events while their topics are lent, and to an inbox below its own name. Now and then it subscribes to a new
-//! topic, to which another client publishes as soon as the SUBACK has come.
-//! What it sees goes into the history.
+//! while they change, to events while their topics are lent, and to an inbox below its own name. Now and then it
+//! subscribes to a new filter, a *call*, to which other clients publish as soon as the SUBACK has come. What it sees goes into the
+//! history.
+//!
+//! Clients that do all this seldom keep a connection through an outage, so most have a calmer [`Temper`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,10 +22,10 @@ use heronry_xmpp::jid::BareJid;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::{
-    device::{Devices, PASSWORD, PATIENCE},
+    device::{Devices, PASSWORD, PATIENCE, PING_AFTER},
     mqtt::Link,
     net::{HostId, Plug},
-    world::World,
+    world::{SLEEPERS, World},
 };
 
 /// Clients that subscribe to everything. In a fleet the others have only their inboxes.
@@ -38,8 +40,11 @@ const PAUSE_MAX: u64 = 500;
 /// A client begins no burst while so many of its messages are not answered.
 const UNANSWERED_MAX: usize = 12;
 
-/// The silence after which a client sends PINGREQ.
-const PING_AFTER: Duration = Duration::from_secs(1);
+/// Clients that only make and answer calls.
+const CALLERS: usize = 6;
+
+/// The most milliseconds from one action of a caller or a sleeper to its next.
+const DOZE_MAX: u64 = 3_000;
 
 /// The packet identifier of SUBSCRIBE. Those of messages are their numbers.
 const SUBSCRIBE_ID: u16 = u16::MAX;
@@ -47,15 +52,27 @@ const SUBSCRIBE_ID: u16 = u16::MAX;
 /// The topic and the payload of a message.
 type Named = (String, Vec<u8>);
 
+/// What a client does of its own accord. Clients are numbered in this order.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Temper {
+    /// Everything.
+    Busy,
+    /// It keeps its connection, and makes and answers calls.
+    Caller,
+    /// Nothing: it keeps its connection, and seldom gets a message in its inbox.
+    Sleeper,
+}
+
 /// A client.
 struct Roamer {
+    temper: Temper,
     account: String,
     /// Its client identifier, and its name in topics and in the history.
     name: String,
     /// Its version of MQTT, and whether that is 3.1.
     speaks: (Version, bool),
     edges: Vec<HostId>,
-    /// The number of clients in its world.
+    /// The number of busy clients in its world.
     count: usize,
     random: fastrand::Rng,
     devices: Arc<Devices>,
@@ -83,14 +100,17 @@ struct Roamer {
     out: Vec<Packet>,
 }
 
-/// Starts the clients of a world: a few with an account each, or in every fourth world a fleet on one account.
+/// Starts the clients of a world: each with an account, except that in every fourth world the busy ones are a fleet on one.
 pub(super) fn start(world: &mut World) {
     let is_fleet = world.has("a fleet", 4);
     let count = if is_fleet { FLEET } else { SUBSCRIBERS };
-    let names: Vec<_> = (0..count).map(|number| format!("roamer{number}")).collect();
-    let accounts = if is_fleet { &names[..1] } else { &names[..] };
+    let names = Vec::from_iter((0..count + CALLERS + SLEEPERS).map(|number| format!("roamer{number}")));
+    let mut accounts = names.clone();
+    if is_fleet {
+        accounts[..count].fill(names[0].clone());
+    }
     let address = |name: &String| BareJid::new(Some(name), "localhost").expect("an address");
-    world.add_accounts(accounts.iter().map(address).collect());
+    world.add_accounts(BTreeSet::from_iter(&accounts).into_iter().map(address).collect());
     // MQTT 5 goes on after a refusal. A client that misses it repeats that message behind later ones.
     let newest = if world.features.contains(&super::back_end::REFUSING) {
         Version::V3_1_1
@@ -100,10 +120,20 @@ pub(super) fn start(world: &mut World) {
     let calls = Arc::default();
     for (number, name) in names.iter().enumerate() {
         let (mut random, subscribes) = (world.random.fork(), number < SUBSCRIBERS);
-        let mut filters = counters(if subscribes { &names } else { &[] }, &mut random);
+        let mut filters = counters(if subscribes { &names[..count] } else { &[] }, &mut random);
         filters.push(format!("inbox/+/{name}/#"));
+        let temper = match number.checked_sub(count) {
+            None => Temper::Busy,
+            Some(..CALLERS) => Temper::Caller,
+            Some(_) => Temper::Sleeper,
+        };
+        let subscribing = match temper {
+            Temper::Busy => subscribes.then(|| "plant/#".to_owned()),
+            Temper::Caller | Temper::Sleeper => filters.pop(),
+        };
         let roamer = Roamer {
-            account: accounts[number % accounts.len()].clone(),
+            temper,
+            account: accounts[number].clone(),
             name: name.clone(),
             speaks: [(newest, false), (Version::V3_1_1, false), (Version::V3_1_1, true)][number % 3],
             edges: world.edges(),
@@ -117,7 +147,7 @@ pub(super) fn start(world: &mut World) {
             withheld: Vec::new(),
             owed: BTreeSet::new(),
             calls: Arc::clone(&calls),
-            subscribing: subscribes.then(|| "plant/#".to_owned()),
+            subscribing,
             filters,
             out: Vec::new(),
             random,
@@ -188,10 +218,10 @@ impl Roamer {
     }
 
     fn next_action(&mut self) -> Instant {
-        let pause_max = if self.devices.is_calm() {
-            PAUSE_MAX
-        } else {
-            PAUSE_MAX * self.count as u64
+        let pause_max = match self.temper {
+            _ if self.devices.is_calm() => PAUSE_MAX,
+            Temper::Busy => PAUSE_MAX * self.count as u64,
+            Temper::Caller | Temper::Sleeper => DOZE_MAX,
         };
         Instant::now() + Duration::from_millis(self.random.u64(20..pause_max))
     }
@@ -208,7 +238,7 @@ impl Roamer {
         }
         let withheld = self.withheld.drain(..).map(|(id, _)| Packet::PubAck(Ack::new(id)));
         self.out.extend(withheld);
-        if self.devices.is_calm() {
+        if self.devices.is_calm() || self.temper == Temper::Sleeper {
             return true;
         }
         let (own, calls) = (format!("call/{}/", self.name), Arc::clone(&self.calls));
@@ -219,19 +249,24 @@ impl Roamer {
         {
             self.publish_new(topic, 1, false);
         }
-        if self.unanswered.len() < UNANSWERED_MAX {
+        let is_busy = self.temper == Temper::Busy;
+        if is_busy && self.unanswered.len() < UNANSWERED_MAX {
             self.burst();
         }
         if self.subscribing.is_none() && self.random.bool() {
-            let call = format!("call/roamer{}/{}", self.random.usize(..self.count), self.random.u32(..));
-            self.subscribing = if self.random.bool() {
+            let publisher = match self.random.bool() {
+                true => "+".to_owned(),
+                false => format!("roamer{}", self.random.usize(..self.count + CALLERS)),
+            };
+            let call = format!("call/{publisher}/{}", self.random.u32(..));
+            self.subscribing = if !is_busy || self.random.bool() {
                 Some(call)
             } else {
                 self.filters.pop()
             };
             self.subscribe();
         }
-        self.random.u8(..10) > 0
+        !is_busy || self.random.u8(..10) > 0
     }
 
     /// Publishes a few messages, mostly with one QoS. A counter is a retained topic that always has the same QoS.
@@ -253,6 +288,10 @@ impl Roamer {
                 false => format!("plant/{}/{}", self.name, self.random.u8(..4)),
             };
             self.publish_new(topic, qos, retain);
+        }
+        let sleeper = self.count + CALLERS + self.random.usize(..SLEEPERS);
+        for _ in 0..self.random.u8(..4).saturating_sub(1) {
+            self.publish_new(format!("inbox/{}/roamer{sleeper}", self.name), usual.max(1), false);
         }
     }
 
@@ -326,8 +365,11 @@ impl Roamer {
                 match ack.reasons[0].is_error() {
                     true => self.filters.push(filter),
                     false => {
-                        let call = filter.starts_with("call/").then(|| filter.clone());
-                        self.calls.lock().expect("a lock").extend(call);
+                        if filter.starts_with("call/") {
+                            let callers = (self.count..self.count + CALLERS).filter(|_| self.random.bool());
+                            let topics = callers.map(|caller| filter.replace('+', &format!("roamer{caller}")));
+                            self.calls.lock().expect("a lock").extend(BTreeSet::from_iter(topics));
+                        }
                         self.record(What::MqttSubscribed { filter });
                     }
                 }

@@ -179,7 +179,7 @@ fn no_mark_has_an_effect_without_its_cause_although_a_core_hears_of_it_late() {
         |_| (),
         |site| {
             let (runner, from) = (site.runner(1), BEGUN + 1000 * site.world.now);
-            site.world.people();
+            site.world.people(0);
             for late in (1..=3).filter(|host| *host != runner) {
                 site.world.network.slow_down(runner, late, 300);
                 site.pass(10_000);
@@ -278,7 +278,7 @@ fn a_store_that_hangs_holds_up_no_device_and_its_gap_is_closed_also_at_a_standby
         site.standby(1);
         site.backup.delay(25_000);
         let before = site.ledger.len();
-        site.world.people();
+        site.world.people(0);
         site.pass(20_000);
         assert!(site.ledger.len() > before + 200);
         site.backup.delay(0);

@@ -1,16 +1,19 @@
 //! Fault schedule: what goes wrong, when.
 //!
-//! At most a few things are wrong at a time, and each for a few seconds; in the end everything is well again.
+//! At most a few things are wrong at a time, and each for a few seconds; in the end everything is well again. The troubles
+//! that a world's features call for come once for certain, while nothing else is wrong.
 
 use std::sync::atomic::Ordering;
 
-use heronry_cluster::MemoryStore;
+use heronry_broker::levels::HIGHEST;
+use heronry_cluster::{MemoryStore, Store as _, map::Command};
 use heronry_loadtest::history::What;
 
 use super::{
     host::Host,
     net::HostId,
-    world::{SHARDS, World},
+    relapse::{Aim, WATCH},
+    world::{DEVICES, SHARDS, UPGRADE, World},
 };
 
 /// How long the weather is bad, milliseconds.
@@ -32,7 +35,7 @@ const OUTAGE: u64 = 12_000;
 const BELIEVED: i64 = 6_000_000;
 
 /// The feature level of a newer program than the one that is installed at first.
-const NEWER: u32 = heronry_broker::levels::HIGHEST + 1;
+const NEWER: u32 = HIGHEST + 1;
 
 /// What may be wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,14 +79,18 @@ pub(super) enum Trouble {
     PutBack,
     /// Its leaders have no lease, and nobody else is elected: as when most other cores are stopped.
     Unleased,
+    /// Nothing that a computer sends reaches the devices. Then it loses its power, and with it all that it had yet to send.
+    Fading,
+    /// A leader is killed or hands its shards over, and the next one is killed in its [background work](super::relapse).
+    Relapse,
 }
 
 use Trouble::{
-    Broken, Dark, Deaf, Drained, Drift, FullDisk, HungDisk, Isolated, Killed, Mute, Parted, PartedOneWay, PutBack,
-    Slow, Split, Starved, Stopped, Unleased, Upgraded, WrongClock,
+    Broken, Dark, Deaf, Drained, Drift, Fading, FullDisk, HungDisk, Isolated, Killed, Mute, Parted, PartedOneWay,
+    PutBack, Relapse, Slow, Split, Starved, Stopped, Unleased, Upgraded, WrongClock,
 };
 
-const ALL: [Trouble; 20] = [
+const ALL: [Trouble; 22] = [
     Killed,
     Dark,
     Isolated,
@@ -104,6 +111,8 @@ const ALL: [Trouble; 20] = [
     Split,
     PutBack,
     Unleased,
+    Fading,
+    Relapse,
 ];
 
 /// What is wrong just now.
@@ -112,9 +121,17 @@ pub(super) struct Weather {
     next: u64,
     /// What may go wrong in this run: few things, so that what is found has few causes.
     kinds: Vec<Trouble>,
+    /// What is still to come for certain, the last one first.
+    owed: Vec<Trouble>,
+    /// The feature level is still to be raised.
+    is_outdated: bool,
+    /// Of a relapse: when the new leader is killed, and whether with its whole computer.
+    aim: Option<(Aim, bool)>,
     wrong: Vec<Wrong>,
     /// In a world of single failures, nothing goes wrong before this time.
     respite: Option<u64>,
+    /// In any world, nothing goes wrong before this time, since a further failure might take the last copy of a message.
+    spared_until: u64,
     /// Shards without a lease stay so for an [`OUTAGE`].
     has_outages: bool,
     /// The copy of a disk that will be put back.
@@ -131,22 +148,33 @@ struct Wrong {
 
 impl Weather {
     pub(super) fn new(world: &mut World) -> Self {
-        let (has_outages, now, random) = (world.has("long outages", 3), world.now, &mut world.random);
+        let (has_outages, has_relapse) = (world.has("long outages", 3), world.has("a relapse", 2));
+        let has = |feature| world.features.contains(&feature);
+        let (is_outdated, shares) = (has(UPGRADE), has("shared computers"));
+        let mut owed = Vec::from_iter(has_outages.then_some(Unleased));
+        owed.extend((shares || has("both roles")).then_some(Fading));
+        owed.extend((has_relapse || is_outdated).then_some(Relapse));
+        let (now, random) = (world.now, &mut world.random);
         let mut kinds = ALL.to_vec();
         random.shuffle(&mut kinds);
         kinds.truncate(random.usize(1..6));
         kinds.extend(has_outages.then_some(Unleased));
-        kinds.extend(world.features.contains(&"shared computers").then_some(Dark));
+        kinds.extend(shares.then_some(Dark));
         if let Ok(wanted) = std::env::var("HERON_TROUBLES") {
             kinds = ALL.to_vec();
             kinds.retain(|kind| wanted.split(',').any(|name| name == format!("{kind:?}")));
+            owed.retain(|kind| kinds.contains(kind));
         }
         Self {
             ends: now + STORM,
             next: now + random.u64(500..4000),
             kinds,
+            owed,
+            is_outdated,
+            aim: None,
             wrong: Vec::new(),
             respite: world.devices.has_single_failures.load(Ordering::Acquire).then_some(now),
+            spared_until: 0,
             has_outages,
             copy: None,
         }
@@ -162,6 +190,11 @@ impl Weather {
         if !ended.is_empty() {
             for wrong in ended {
                 end(&wrong, self.copy.take(), world);
+                if wrong.trouble == Fading && !over {
+                    let hosts = world.computer_of(wrong.host);
+                    self.kill(&hosts, Dark, world);
+                    hosts.iter().for_each(|host| world.network.reset(*host, DEVICES));
+                }
             }
             self.cut(world);
             self.respite = self.respite.map(|_| world.now + RESPITE);
@@ -170,11 +203,11 @@ impl Weather {
             world.say("the weather is fine");
             return false;
         }
+        self.relapse(world);
         // Chance alone would hardly hit the milliseconds in which a shard has not heard the end of a connection.
         let was_hung_up_on = world.devices.was_hung_up_on.swap(false, Ordering::AcqRel);
-        if self
-            .respite
-            .is_some_and(|until| world.now < until || !self.wrong.is_empty())
+        let is_single = self.respite.is_some() || self.wrong.iter().any(|it| matches!(it.trouble, Fading | Relapse));
+        if (is_single && !self.wrong.is_empty()) || world.now < self.respite.unwrap_or_default().max(self.spared_until)
         {
             return true;
         }
@@ -190,10 +223,20 @@ impl Weather {
         if self.kinds.is_empty() {
             return;
         }
+        let owed = self.owed.pop_if(|_| self.wrong.is_empty() && world.random.u8(..4) > 0);
+        let trouble = owed.unwrap_or_else(|| self.kinds[world.random.usize(..self.kinds.len())]);
         let hosts: Vec<_> = world.hosts.keys().copied().collect();
+        let mut targets = hosts.clone();
+        if matches!(trouble, Unleased | Fading | Relapse) {
+            targets.retain(|host| world.hosts[host].leads(|_| true));
+        }
+        let must_wait = matches!(trouble, Fading | Relapse) && !self.wrong.is_empty();
+        let Some(host) = world.random.choice(targets).filter(|_| !must_wait) else {
+            return self.owed.extend(owed);
+        };
         let mut wrong = Wrong {
-            trouble: self.kinds[world.random.usize(..self.kinds.len())],
-            host: hosts[world.random.usize(..hosts.len())],
+            trouble,
+            host,
             other: hosts[world.random.usize(..hosts.len())],
             until: world.now + world.random.u64(100..6000),
         };
@@ -219,8 +262,8 @@ impl Weather {
             .wrong
             .iter()
             .any(|known| computer(known.host) == computer(wrong.host));
-        let mut neighbours = hosts.clone();
-        neighbours.retain(|host| *host != wrong.host && computer(*host) == computer(wrong.host));
+        let mut neighbours = world.computer_of(wrong.host);
+        neighbours.retain(|host| *host != wrong.host);
         // A second core at the same time seldom: then nobody can do anything.
         if known || (is_core(wrong.host) && afflicted > 0 && world.random.u8(..4) > 0) {
             return;
@@ -238,10 +281,20 @@ impl Weather {
         }
         if wrong.trouble == Unleased && self.has_outages {
             wrong.until += OUTAGE;
+            if owed.is_some() {
+                self.ends = self.ends.max(wrong.until);
+            }
             // As without a majority, stanzas time out, and a sender may lose the error with its session.
             world.devices.record("weather", What::TwoDead);
         }
         world.meets(wrong.trouble);
+        if wrong.trouble == Fading {
+            wrong.until = world.now + world.random.u64(500..2500);
+        }
+        if wrong.trouble == Relapse {
+            wrong.until = world.now + WATCH;
+            self.depose(wrong.host, world);
+        }
         if wrong.trouble == Drained {
             world.drain(wrong.host);
         }
@@ -255,6 +308,77 @@ impl Weather {
             }
         }
         self.afflict(wrong, afflicted, world);
+    }
+
+    /// Begins a relapse. Two processes with edges are two failures, so most such leaders hand their shards over.
+    fn depose(&mut self, leader: HostId, world: &mut World) {
+        let mut aim = [Aim::Pass, Aim::Pass, Aim::RollCall][world.random.usize(..3)];
+        if std::mem::take(&mut self.is_outdated) {
+            world.command(Command::RaiseFeatureLevel(HIGHEST));
+            aim = Aim::Migration;
+        }
+        let has_edge = world.hosts[&leader].is_edge;
+        let is_killed = !(has_edge && self.respite.is_some()) && world.random.u8(..3) > u8::from(has_edge);
+        self.aim = Some((aim, !is_killed));
+        if is_killed {
+            if has_edge {
+                world.devices.record("weather", What::TwoDead);
+            }
+            let until = world.now + world.random.u64(100..1500);
+            let (trouble, host, other) = (Killed, leader, leader);
+            self.afflict(
+                Wrong {
+                    trouble,
+                    host,
+                    other,
+                    until,
+                },
+                0,
+                world,
+            );
+        } else {
+            let others = world
+                .hosts
+                .values()
+                .filter(|host| host.is_core && host.number != leader);
+            let heir = world.random.choice(Vec::from_iter(others)).expect("a core");
+            world.hosts[&leader].hand_over(heir.store().node_id());
+        }
+    }
+
+    /// Kills the new leader of a relapse when its moment has come.
+    fn relapse(&mut self, world: &mut World) {
+        let place = self.wrong.iter().position(|wrong| wrong.trouble == Relapse);
+        if let Some((place, (aim, is_whole))) = place.zip(self.aim)
+            && let Some(victim) = aim.victim(self.wrong[place].host, world)
+        {
+            self.wrong.remove(place);
+            let hosts = if is_whole {
+                world.computer_of(victim)
+            } else {
+                vec![victim]
+            };
+            self.kill(&hosts, Killed, world);
+        }
+    }
+
+    /// Lets these hosts die together, and nothing else go wrong until their sessions are safe elsewhere.
+    fn kill(&mut self, hosts: &[HostId], trouble: Trouble, world: &mut World) {
+        let until = world.now + world.random.u64(100..RESPITE);
+        self.spared_until = world.now + RESPITE;
+        for &host in hosts {
+            let other = host;
+            self.afflict(
+                Wrong {
+                    trouble,
+                    host,
+                    other,
+                    until,
+                },
+                0,
+                world,
+            );
+        }
     }
 
     /// Lets it go wrong, while so many cores are `afflicted` already.
@@ -286,7 +410,7 @@ impl Weather {
             }
             PutBack => self.copy = Some(host.store().copy()),
             Isolated | Mute | Deaf => world.devices.were_cut_off.store(true, Ordering::Release),
-            Slow | Parted | PartedOneWay | Drained | Split => {}
+            Slow | Parted | PartedOneWay | Drained | Split | Fading | Relapse => {}
         }
         self.wrong.push(wrong);
     }
@@ -307,6 +431,9 @@ impl Weather {
             }
             if matches!(trouble, Parted | PartedOneWay) {
                 world.network.cut(*host, *other);
+            }
+            if matches!(trouble, Fading) {
+                (world.computer_of(*host).iter()).for_each(|host| world.network.cut(*host, DEVICES));
             }
             if matches!(trouble, Parted) {
                 world.network.cut(*other, *host);
@@ -339,6 +466,6 @@ fn end(wrong: &Wrong, copy: Option<MemoryStore>, world: &mut World) {
         }
         WrongClock => host.skew = 0,
         Drift => host.drift = 0,
-        Isolated | Mute | Deaf | Parted | PartedOneWay | Broken | Slow | Split => {}
+        Isolated | Mute | Deaf | Parted | PartedOneWay | Broken | Slow | Split | Fading | Relapse => {}
     }
 }

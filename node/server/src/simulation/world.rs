@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    fmt::Debug,
     sync::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -10,6 +11,7 @@ use std::{
 };
 
 use heronry_broker::{
+    levels,
     link::ShardId,
     shard::{Administer, Administered},
 };
@@ -17,7 +19,7 @@ use heronry_cluster::{
     Leadership, Store as _,
     map::{Command, METADATA, SplitCommand},
 };
-use heronry_loadtest::history::{History, What};
+use heronry_loadtest::history::{History, What, check};
 use heronry_node_clock::DRAWN;
 use heronry_node_config::{Config, Mechanism, Role};
 use heronry_node_control::{Broker as _, BrokerError, patiently};
@@ -35,7 +37,7 @@ use super::{
     roamer,
     shadow::Shadow,
     sparkplug::{self, EdgeNode},
-    weather::{Trouble, Weather},
+    weather::Weather,
 };
 
 /// Milliseconds of one step: nothing goes from one machine to another in less.
@@ -51,6 +53,12 @@ const PATIENCE: u64 = 240_000;
 const QUIET: u64 = 4_000;
 
 pub(super) const SHARDS: u16 = 3;
+
+/// The idle devices of a world, of each protocol.
+pub(super) const SLEEPERS: usize = 10;
+
+/// The feature of a world whose rows are written by a release without migrations, until a trouble raises the level.
+pub(super) const UPGRADE: &str = "an upgrade";
 
 /// The machines of a cluster, numbered from 1.
 #[derive(Clone, Copy, Debug)]
@@ -187,9 +195,17 @@ impl World {
         self.devices
             .has_single_failures
             .store(has_single_failures, Ordering::Release);
+        let is_upgraded = self.has(UPGRADE, 5);
+        if is_upgraded {
+            self.install(levels::MIGRATIONS - 1);
+        }
         self.found();
         self.until("every shard has three replicas", |world| world.is_replicated());
-        self.people();
+        if is_upgraded {
+            self.install(levels::HIGHEST);
+            self.found();
+        }
+        self.people(SLEEPERS);
         let has_formats = self.has("formats and births", 2);
         let back_ends = BackEnds::start(self, has_formats.then(sparkplug::formats));
         let edge_node = has_formats.then(|| EdgeNode::start(self));
@@ -225,12 +241,18 @@ impl World {
             edge_node.judge(self);
         }
         let history = self.end();
-        assert_eq!(
-            *self.devices.faults.lock().unwrap_or_else(PoisonError::into_inner),
-            [""; 0]
-        );
+        let faults = std::mem::take(&mut *self.devices.faults.lock().unwrap_or_else(PoisonError::into_inner));
+        assert!(faults.is_empty(), "{:?} {faults:?}", check(&history));
         backup.iter().for_each(|(backup, ledger)| backup.judge(self, ledger));
         history
+    }
+
+    /// Ends all processes, and installs a program of that feature level.
+    fn install(&mut self, level: u32) {
+        for host in self.hosts.values_mut() {
+            host.crash(false);
+            host.feature_level = level;
+        }
     }
 
     /// Draws whether it has a feature, as one world in so many does.
@@ -242,7 +264,7 @@ impl World {
     }
 
     /// Prints that its features meet a trouble, for the table of `make simulate`.
-    pub(super) fn meets(&self, trouble: Trouble) {
+    pub(super) fn meets(&self, trouble: impl Debug) {
         println!("meets {trouble:?}: {}", self.features.join(", "));
     }
 
@@ -389,22 +411,24 @@ impl World {
         })
     }
 
-    /// Accounts, and their devices.
-    pub(super) fn people(&mut self) {
+    /// Accounts, and their devices; so many of them are idle.
+    pub(super) fn people(&mut self, sleepers: usize) {
         let account = |name: &str| BareJid::parse(&format!("{name}@localhost")).expect("an address");
         let talkers: Vec<_> = ["juliet", "romeo", "mercutio", "nurse"].map(account).to_vec();
         let clerk = account("clerk");
-        self.add_accounts(talkers.iter().cloned().chain([clerk.clone()]).collect());
+        let sleepers = Vec::from_iter((0..sleepers).map(|number| account(&format!("sleeper{number}"))));
+        self.add_accounts(talkers.iter().chain([&clerk]).chain(&sleepers).cloned().collect());
         let resume_seconds = match [2, 10, 300][self.random.usize(..3)] {
             _ if self.devices.has_single_failures.load(Ordering::Acquire) => 300,
             drawn => drawn,
         };
-        for talker in &talkers {
-            let friends = talkers.iter().filter(|friend| *friend != talker).cloned().collect();
+        for account in talkers.iter().chain(&sleepers) {
+            let is_friend = |friend: &&BareJid| *friend != account && talkers.contains(account);
             self.device(Identity {
-                account: talker.clone(),
+                account: account.clone(),
                 resource: "device".to_owned(),
-                friends,
+                friends: talkers.iter().filter(is_friend).cloned().collect(),
+                sleepers: sleepers.clone(),
                 resume_seconds,
             });
         }
@@ -413,6 +437,7 @@ impl World {
                 account: clerk.clone(),
                 resource: clerks.to_owned(),
                 friends: Vec::new(),
+                sleepers: Vec::new(),
                 resume_seconds,
             });
         }
@@ -471,8 +496,13 @@ impl World {
         }
     }
 
-    /// Has the shards split into so many, by the first core that can be asked.
+    /// Has the shards split into so many.
     pub(super) fn split(&self, shards: u16) {
+        self.command(Command::Split(SplitCommand::Begin(shards.into())));
+    }
+
+    /// Gives a command to the first core that can be asked.
+    pub(super) fn command(&self, command: Command) {
         let mut cores = self
             .hosts
             .values()
@@ -482,13 +512,20 @@ impl World {
         };
         let devices = Arc::clone(&self.devices);
         runtime.spawn(async move {
-            let said = member
-                .command(&Command::Split(SplitCommand::Begin(shards.into())))
-                .await;
+            let said = member.command(&command).await;
             if devices.aloud {
-                println!("       splitting into {shards}: {:?}", said.map(drop));
+                println!("       {command:?}: {:?}", said.map(drop));
             }
         });
+    }
+
+    /// The hosts on the computer of that one, itself included.
+    pub(super) fn computer_of(&self, host: HostId) -> Vec<HostId> {
+        let hosts = self
+            .hosts
+            .values()
+            .filter(|it| it.computer == self.hosts[&host].computer);
+        hosts.map(|host| host.number).collect()
     }
 
     /// The machines that take connections of devices.

@@ -387,6 +387,13 @@ impl Engine {
         }
     }
 
+    /// Whether the background pass has begun and not ended, and whether an edge owes an answer to the roll call.
+    pub fn pass_and_roll_call(&self) -> (bool, bool) {
+        let is_called = |edge: &Edge| edge.has_credit && !edge.is_complete && !edge.is_given_up;
+        let is_in_pass = self.takeover.as_ref().is_some_and(|takeover| takeover.has_ticked);
+        (is_in_pass, self.edges.known.values().any(is_called))
+    }
+
     /// Whether an edge that rows name may still attach its busy connections.
     pub fn has_unheard(&self) -> bool {
         let mut edges = self.edges.known.values();

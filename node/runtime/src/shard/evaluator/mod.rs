@@ -108,6 +108,16 @@ pub(super) struct Evaluator {
     committing: Vec<(BatchNo, Trace, SystemTime)>,
 }
 
+#[cfg(feature = "simulation")]
+impl Inbox {
+    /// Looks at the shard between two runs of messages.
+    pub fn inspect<T>(&self, look: impl FnOnce(&Shard) -> T) -> Option<T> {
+        let shared = self.evaluator()?;
+        let evaluator = shared.try_lock().ok()?;
+        evaluator.as_ref().map(|evaluator| look(&evaluator.shard))
+    }
+}
+
 impl Evaluator {
     pub(super) fn new(group: Group, former: Term, around: Surroundings) -> Self {
         let id = ShardId(group.shard().0);
