@@ -68,7 +68,10 @@ impl World {
     /// # Panics
     /// When that does not come about within minutes of virtual time.
     pub fn split(&mut self, shards: u16) {
-        self.begin_split(shards);
+        if self.map().shards() != shards {
+            self.begin_split(shards);
+        }
+        (self.coordinator.stops_at, self.coordinator.has_stopped) = (None, false);
         self.await_coordinator();
     }
 

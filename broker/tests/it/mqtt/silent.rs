@@ -228,8 +228,11 @@ fn a_socket_whose_notice_has_died_with_its_leader_closes_as_soon_as_its_edge_ans
         // Clients take turns among the two edges. This one stays silent.
         world.client("ann/other");
         let bystander = world.client("bob/idle");
+        let again = world.client("bob/again");
+        world.leave_silently(again);
+        world.clients[again].connect.client_id = "c".into();
         world.stall(Stall::Edge(edge));
-        world.client("bob/c");
+        world.mqtt_connect(again);
         ticks(&mut world, 12);
         assert_eq!(world.got(watcher), ["will gone"]);
         (0..failovers).for_each(|_| bobs_leader_dies(&mut world));

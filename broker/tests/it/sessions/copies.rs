@@ -179,7 +179,10 @@ pub(super) fn crowd(topology: Topology, seed: u64) -> World {
     let mut world = World::stage(topology, seed, &conversation);
     world.raise_level_at_edges();
     conversation::play(&conversation, &mut world).unwrap();
-    request(&mut world, 0, "<create node='news'/>");
+    let open = "<field var='pubsub#publish_model'><value>open</value></field>";
+    let form = format!("<x xmlns='jabber:x:data' type='submit'>{open}</x>");
+    let creation = format!("<create node='news'/><configure>{form}</configure>");
+    request(&mut world, 0, &creation);
     for who in 0..DEVICES {
         say(&mut world, who, "<presence/>");
         let entry = format!("<presence to='{ROOM}/{who}'><x xmlns='{}'/></presence>", muc::NS);

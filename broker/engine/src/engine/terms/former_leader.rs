@@ -233,6 +233,11 @@ impl Engine {
                 continue;
             };
             let state = query.state_of(found, self.known_here((edge, back)));
+            if matches!(state, State::Unknown) && found.is_resumable() && found.row.detached_until == 0 {
+                let row = self.known_here((edge, back)).row;
+                let (jid, holder, asked, silent) = (&found.full, row.holder(), &query.asked, &query.unanswered);
+                tracing::debug!(%jid, ?edge, ?holder, ?asked, ?silent, "no replica has the state of a session");
+            }
             if let State::Known(attachment) = &state {
                 self.keep_attached(attachment);
             }
