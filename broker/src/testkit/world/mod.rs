@@ -328,6 +328,11 @@ impl World {
         true
     }
 
+    /// Moves the clock on without a tick, as for a leader that has no lease.
+    pub fn skip(&mut self, time: Duration) {
+        self.elapsed += time;
+    }
+
     /// Moves the clock on, and tells shards and connections the time.
     pub fn pass(&mut self, time: Duration) {
         self.elapsed += time;

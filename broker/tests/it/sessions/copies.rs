@@ -486,6 +486,26 @@ fn only_exposed_sessions_wait_for_a_holder_that_hangs_and_only_for_a_second() {
 }
 
 #[test]
+fn a_new_leader_that_has_read_nothing_for_a_while_still_takes_the_holders_answer() {
+    for seed in 0..8 {
+        let (mut world, shard, _) = exposed_crowd(Topology::Machines, seed);
+        let (holder, _) = world.holders(shard)[0];
+        world.fault(death(0, 0));
+        if world.node_of_leader(shard) == holder {
+            world.fault(hand_over(shard, true));
+        }
+        world.stall_followers(holder);
+        while world.step() {}
+        world.skip(Duration::from_secs(3));
+        speak(&mut world, 1, 1, 10);
+        while world.step() {}
+        world.go_on();
+        let heard = resume_all(&mut world);
+        check_heard(&world, &heard, &[1], &format!("seed {seed}"));
+    }
+}
+
+#[test]
 fn the_copies_of_a_former_holder_are_not_used() {
     for seed in 0..4 {
         let (mut world, shard, _) = exposed_crowd(Topology::Machines, seed);

@@ -239,7 +239,7 @@ impl<H: Hooks> Router<'_, H> {
     pub(crate) fn tick_edges(&mut self, io: &mut Io<'_>) {
         let engine = &mut *self.engine;
         if let Some(takeover) = &mut engine.takeover {
-            takeover.has_ticked = true;
+            (takeover.has_ticked, takeover.replicas.ticked_at) = (true, io.elapsed);
         }
         let (interval, mut late) = (engine.notice_interval(), Vec::new());
         for (id, edge) in engine.edges.known.iter_mut().filter(|(_, edge)| edge.owes_answer()) {

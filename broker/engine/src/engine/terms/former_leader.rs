@@ -28,6 +28,8 @@ const PART_BYTES: usize = 128 << 10;
 pub(crate) struct FormerLeaders {
     /// The deadline for the reports of former leaders.
     until: Duration,
+    /// The last tick. Deadlines pass only there, since another step may come while answers wait unread.
+    pub(super) ticked_at: Duration,
     /// Former leaders that have reported their deliveries in flight. They keep these until they receive
     /// [`ToReplica::Safe`].
     pub(super) former: Vec<EdgeId>,
@@ -114,6 +116,7 @@ impl FormerLeaders {
     pub(super) fn at(elapsed: Duration) -> Self {
         Self {
             until: elapsed + UNDER_WAY_TIMEOUT,
+            ticked_at: elapsed,
             former: Vec::new(),
             silent: BTreeSet::new(),
             missing: BTreeMap::new(),
@@ -216,10 +219,10 @@ impl Engine {
                 io.out.extend((Some(to) == holder).then(|| Output::Await(vec![to])));
             }
         }
-        let may_report = replicas.former.is_empty() && io.elapsed < replicas.until;
+        let may_report = replicas.former.is_empty() && replicas.ticked_at < replicas.until;
         match query.unanswered.is_empty() {
             true => may_report && query.attached.len() < query.sessions.len(),
-            false => io.elapsed < query.answered_by.0,
+            false => replicas.ticked_at < query.answered_by.0,
         }
     }
 
