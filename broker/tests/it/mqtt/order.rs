@@ -97,6 +97,24 @@ fn nothing_passes_a_message_that_a_client_of_3_1_1_will_repeat() {
 }
 
 #[test]
+fn nothing_passes_a_message_that_times_out_after_its_client_has_left() {
+    for qos in [1, 2] {
+        let mut world = world();
+        let (far, here, there) = world.near_and_far();
+        let subscriber = world.subscriber("ann/sub", "#", 2);
+        let publisher = world.client_with("ann/c", lasting(100));
+        world.stall(Stall::Shard(far));
+        world.send_publish(publisher, message(&there, "1", qos));
+        world.publish(publisher, message(&here, "2", qos));
+        world.leave_silently(publisher);
+        world.sleep(11);
+        world.go_on();
+        world.reconnect(publisher);
+        assert_eq!(numbers(&world.got(subscriber)), [1, 2], "QoS {qos}");
+    }
+}
+
+#[test]
 fn qos_0_waits_only_once_for_a_shard_that_does_not_answer() {
     let mut world = world();
     let (far, here, there) = world.near_and_far();

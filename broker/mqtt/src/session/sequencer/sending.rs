@@ -133,7 +133,9 @@ impl Turning<'_> {
         let answer = turn.answer.take().unwrap_or(Err(Reason::UNSPECIFIED_ERROR));
         let answer = self.frames.refusal.map_or(answer, Err);
         let reason = answer.as_ref().err().copied().unwrap_or(Reason::SUCCESS);
-        if reason.is_error() && turn.is_strict {
+        // A client that has left does not hear of a time-out, and repeats the message. No later one may pass that.
+        let is_repeated = || !is_volatile && self.client.is_persistent && self.frames.disconnect().is_some();
+        if reason.is_error() && (turn.is_strict || (reason == Reason::UNSPECIFIED_ERROR && is_repeated())) {
             self.frames.refusal = Some(reason);
         }
         let turns = &mut self.frames.turns;
