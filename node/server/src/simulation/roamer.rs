@@ -17,7 +17,9 @@ use std::{
 };
 
 use heronry_loadtest::history::{MqttMessage, What};
-use heronry_mqtt::{Ack, Connect, Packet, Property, Publish, QoS, Subscribe, SubscriptionOptions, Version};
+use heronry_mqtt::{
+    Ack, Connect, Packet, Property, Publish, QoS, RetainHandling, Subscribe, SubscriptionOptions, Version,
+};
 use heronry_xmpp::jid::BareJid;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -335,8 +337,14 @@ impl Roamer {
 
     fn subscribe(&mut self) {
         let Some(filter) = &self.subscribing else { return };
+        // A SUBACK that waits for retained values would hide one that does not wait for its route.
+        let retain_handling = match filter.starts_with("call/") {
+            true => RetainHandling::Never,
+            false => RetainHandling::Always,
+        };
         let options = SubscriptionOptions {
             qos: QoS::ExactlyOnce,
+            retain_handling,
             ..SubscriptionOptions::default()
         };
         self.out.push(Packet::Subscribe(Subscribe {

@@ -22,6 +22,9 @@ const STORM: u64 = 25_000;
 /// How long a split takes when nothing else goes wrong, milliseconds, about.
 const SPLIT_TAKES: u64 = 800;
 
+/// Milliseconds in which a healthy shard commits.
+const COMMIT_TAKES: u64 = 200;
+
 /// How long replicas get to catch up before and after a disk is put back, milliseconds.
 const CATCH_UP: u64 = 4_000;
 
@@ -204,6 +207,10 @@ impl Weather {
             return false;
         }
         self.relapse(world);
+        let is_taking_over = |host: &Host| host.leads(|shard| shard.pass_and_roll_call().0);
+        if world.now < self.spared_until && world.hosts.values().any(is_taking_over) {
+            self.spared_until = self.spared_until.max(world.now + COMMIT_TAKES);
+        }
         // Chance alone would hardly hit the milliseconds in which a shard has not heard the end of a connection.
         let was_hung_up_on = world.devices.was_hung_up_on.swap(false, Ordering::AcqRel);
         let is_single = self.respite.is_some() || self.wrong.iter().any(|it| matches!(it.trouble, Fading | Relapse));
