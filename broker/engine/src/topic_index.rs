@@ -271,7 +271,8 @@ impl<V> Index<V> {
             path.push('/');
             // §4.7.2: no wildcard matches a first level that begins with `$`.
             let takes_wildcards = depth > 0 || !levels.starts_with('$');
-            if let Some(rest) = rest {
+            let has_longer_filters = below.ends > 0 || depth + 1 < self.depths.len();
+            if let Some(rest) = rest.filter(|_| has_longer_filters) {
                 let forks = takes_wildcards && below.single > 0;
                 let is_checked = depth > 0 && (forks || depth % UNCHECKED_LEVELS_MAX == 0);
                 if is_checked && with_prefix(&self.wild, &path).next().is_none() {
@@ -279,7 +280,9 @@ impl<V> Index<V> {
                 }
                 let (next, rest) = split_at_byte(rest, b'/').map_or((rest, None), |(next, rest)| (next, Some(rest)));
                 open.push((path.len(), next, depth + 1, rest));
-                open.extend(forks.then_some((path.len(), "+", depth + 1, rest)));
+                if forks {
+                    open.push((path.len(), "+", depth + 1, rest));
+                }
             }
             if takes_wildcards && below.multi > 0 {
                 path.push('#');
