@@ -214,7 +214,8 @@ impl Shard {
 
     /// Has the next [`tick`](Self::tick) stop waiting for edges that are probably dead, as if their time were over.
     pub fn pass_over_edges(&mut self, is_absent: impl Fn(EdgeId) -> bool) {
-        self.engine.pass_over_edges(is_absent);
+        self.engine.pass_over_edges(&is_absent);
+        self.services.mqtt.pass_over_edges(is_absent);
     }
 
     /// The caller has not given the shard its messages for the time `lag`, as when the process was paused. That time is

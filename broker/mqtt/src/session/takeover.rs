@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use super::notice_to;
-use crate::MqttService;
 use crate::rows::session_key;
+use crate::{Mqtt, MqttService};
 use heronry_broker_engine::engine::Io;
 use heronry_broker_engine::link::mqtt::{Connect, Notice};
 use heronry_broker_engine::link::{Conn, EdgeId};
@@ -20,7 +20,17 @@ use heronry_mqtt::Reason;
 pub(super) struct Check {
     /// The connections that want its session. The limits of their edges bound them.
     waiting: Vec<(EdgeId, Conn)>,
+    edge: EdgeId,
     deadline: Duration,
+}
+
+impl Mqtt {
+    /// Has the next tick end the checks of connections whose edges are probably dead.
+    pub fn pass_over_edges(&mut self, is_absent: impl Fn(EdgeId) -> bool) {
+        for check in self.sessions.checks.values_mut().filter(|check| is_absent(check.edge)) {
+            check.deadline = Duration::ZERO;
+        }
+    }
 }
 
 impl MqttService<'_> {
@@ -56,6 +66,7 @@ impl MqttService<'_> {
             self.engine.defer(client.notice(Notice::Check(())));
             Check {
                 waiting: Vec::new(),
+                edge: client.edge,
                 deadline: io.elapsed + self.engine.config().limits.attach_timeout,
             }
         });

@@ -187,6 +187,13 @@ impl World {
         });
     }
 
+    /// The leaders find that no node has a link to an edge, before it counts as dead.
+    pub fn miss_edge(&mut self, edge: EdgeId) {
+        for host in &mut self.hosts {
+            host.shard.pass_over_edges(|it| it == edge);
+        }
+    }
+
     /// The rows that the actors of all shards have read.
     pub fn rows_read_by_actors(&self) -> usize {
         self.hosts.iter().map(|host| host.actors.rows_read).sum()

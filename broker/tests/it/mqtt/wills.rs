@@ -137,6 +137,20 @@ fn a_disconnect_that_a_new_connect_overtakes_still_discards_the_will() {
 }
 
 #[test]
+fn a_new_connect_does_not_wait_for_an_edge_whose_links_have_ended() {
+    let (mut world, watcher, device) = watched(1, GRACE, lasting(100));
+    world.stall(world.edge_of(device));
+    let again = world.connect_again(device);
+    world.sleep(1);
+    assert_eq!(world.clients[again].answers, []);
+    let edge = world.clients[device].edge.unwrap();
+    world.miss_edge(edge);
+    world.sleep(0);
+    assert_eq!(world.reason(again), Reason::SUCCESS);
+    assert_eq!(world.got(watcher), NOTHING);
+}
+
+#[test]
 fn idle_clients_and_disconnects_outlast_a_cluster_without_quorum() {
     let (mut world, watcher, leaving) = watched(1, 0, clean());
     let [idle, lost] = ["cy/c", "dan/c"].map(|name| world.client_with(name, with_will(clean(), 0)));
