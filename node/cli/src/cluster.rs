@@ -348,7 +348,7 @@ pub(super) fn as_text(status: &ClusterStatusReply) -> String {
         row("health", health(status.health()));
     }
     for problem in &status.problems {
-        let _ = writeln!(out, "  - {problem}");
+        let _ = writeln!(out, "  - {}", super::printable(problem));
     }
     out + "\n" + &nodes_as_text(&status.nodes)
 }
@@ -429,9 +429,10 @@ fn or_dash(text: &str) -> String {
     if text.is_empty() { "-" } else { text }.to_owned()
 }
 
-/// Columns as wide as they have to be, without a line end after the last row.
+/// Columns as wide as they have to be, without control characters and without a line end after the last row.
 pub(super) fn table(header: &str, rows: impl Iterator<Item = Vec<String>>) -> String {
     let header = header.split(' ').map(str::to_owned).collect();
+    let rows = rows.map(|row| row.iter().map(|cell| super::printable(cell)).collect());
     let rows: Vec<Vec<String>> = std::iter::once(header).chain(rows).collect();
     let columns = rows.first().map_or(0, Vec::len);
     let width = |column: usize| {
@@ -449,6 +450,17 @@ pub(super) fn table(header: &str, rows: impl Iterator<Item = Vec<String>>) -> St
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_name_of_a_machine_cannot_forge_a_line() {
+        let mut nodes = reply().nodes;
+        nodes[0].machine = "a\nhealth \x1b[31m".to_owned();
+        let text = nodes_as_text(&nodes);
+        assert!(
+            text.lines().nth(1).unwrap().ends_with(r"a\nhealth \u{1b}[31m"),
+            "{text}"
+        );
+    }
 
     fn reply() -> ClusterStatusReply {
         let node = |node_id, state: ClusterNodeState, alive| ClusterNode {

@@ -236,12 +236,7 @@ fn call<T: DeserializeOwned>(call: &Call, config: &Config) -> Result<T, Failure>
 fn table(header: &str, rows: Vec<Row>) -> String {
     let is_one_domain = rows.iter().all(|row| row[0] == rows[0][0]);
     let header = format!("{}{header}", if is_one_domain { "" } else { "domain " });
-    let cells = |row: Row| {
-        row[usize::from(is_one_domain)..]
-            .iter()
-            .map(|cell| printable(cell))
-            .collect()
-    };
+    let cells = |row: Row| row[usize::from(is_one_domain)..].to_vec();
     cluster::table(&header, rows.into_iter().map(cells))
 }
 

@@ -170,6 +170,5 @@ fn remove(thing: &ThingRef, preview: Preview, form: Form, config: &Config) -> Re
 
 /// A table of what devices and owners have written.
 pub(super) fn table<const N: usize>(header: &str, rows: impl IntoIterator<Item = [String; N]>) -> String {
-    let cells = |row: [String; N]| row.iter().map(|cell| printable(cell)).collect();
-    cluster::table(header, rows.into_iter().map(cells))
+    cluster::table(header, rows.into_iter().map(Vec::from))
 }
