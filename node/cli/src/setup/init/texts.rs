@@ -118,6 +118,11 @@ fn peer(plan: &Plan, node: &Node) -> Option<String> {
         Host::Name(_) => format!("listen = \"0.0.0.0:{PEER_PORT}\"\nadvertise = \"{own}\""),
     };
     let seeds = Value::from(Vec::from_iter(plan.hosts().map(|host| host.with_port(PEER_PORT))));
+    // All nodes of one machine have the same zone.
+    let zone = match node.listens_at().is_loopback() {
+        true => String::new(),
+        false => host.to_string(),
+    };
     let [pem, ca] = ["peer.pem", "peer-ca.pem"].map(|name| file(node, name));
     Some(format!(
         r#"
@@ -127,7 +132,7 @@ fn peer(plan: &Plan, node: &Node) -> Option<String> {
 seeds = {seeds}
 bootstrap = 3
 # Replicas go to different zones. Name this machine's rack or availability zone.
-zone = "{host}"
+zone = "{zone}"
 # The machine is detected. Name it if virtual machines share a host, and give all of its nodes the same zone.
 # machine = "host-1"
 # Every holder of a certificate of this authority can join as a node.
