@@ -30,7 +30,7 @@ pub(super) fn warnings(cluster: &ClusterFacts) -> Vec<Warning> {
     let majorities = stopped.iter().map(|(name, shards)| Warning {
         risk: Risk::Majority,
         sentence: format!(
-            "the death of machine {name} would cost the majority of {}, and the loss of its disks acknowledged messages: \
+            "the death of machine {name} would cost the majority of {}, and acknowledged messages if its disks are lost too: \
              run cores on more machines",
             in_words(shards, &cluster.shards)
         ),

@@ -136,7 +136,10 @@ fn cores(facts: &Facts) -> Answer<Finding> {
         );
     }
     if cores.iter().any(|core| core.address.parse().is_ok_and(is_loopback)) {
-        return warn(format!("{has} on one machine"), "give each its own");
+        return warn(
+            format!("{has} at loopback addresses, so on one machine"),
+            "give each its own",
+        );
     }
     let zones = BTreeSet::from_iter(cores.iter().map(|core| &core.zone).filter(|zone| !zone.is_empty()));
     match listed(&zones) {
