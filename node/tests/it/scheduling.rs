@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeSet, fs, process::Command};
 
+use rustix::thread::{SecureComputingMode, secure_computing_mode};
+
 use crate::process::{Broker, Place, through};
 
 /// Policies as proc_pid_stat(5) numbers them.
@@ -36,4 +38,11 @@ fn threads_are_scheduled_in_batches_unless_the_operator_chose_otherwise() {
     assert_eq!(scheduling(PATH, 0, false), [(OTHER, nice)].into());
     assert_eq!(scheduling(PATH, 1, true), [(OTHER, (nice + 1).min(19))].into());
     assert_eq!(scheduling(&["(liveness)"], 0, true), [(OTHER, nice)].into());
+}
+
+#[test]
+fn passwords_are_hashed_at_a_lower_priority_unless_a_filter_may_forbid_that() {
+    let is_filtered = secure_computing_mode() != Ok(SecureComputingMode::Disabled);
+    let nice = rustix::process::getpriority_process(None).unwrap() + if is_filtered { 0 } else { 10 };
+    assert_eq!(scheduling(&["(password)"], 0, false), [(OTHER, nice.min(19))].into());
 }

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use argon2::{Algorithm, Argon2, Params, Version};
 use heronry_xmpp::sasl::{Argon2Cost, PasswordDone, PasswordJob, Rehashing, ScramHash, ScramKeys};
 use quick_cache::sync::Cache;
+use rustix::thread::{SecureComputingMode, secure_computing_mode};
 
 use super::{
     mailbox::{ConnectionMailbox, ToConnection},
@@ -17,6 +18,9 @@ use super::{
 
 /// Replaced hashes whose keys are remembered.
 const REPLACED_MAX: usize = 64;
+
+/// What the threads add to their nice value. Beside a busy thread, one of them gets a tenth of a processor.
+const NICER: i32 = 10;
 
 /// A password that has waited for so long is dropped if its client has left. Before that, a client may send its login
 /// with a message, and close the socket.
@@ -53,6 +57,7 @@ impl Passwords {
         for _ in 0..threads.max(1) {
             let (waiting, old_hashes) = (Arc::clone(&waiting), Arc::clone(&old_hashes));
             std::thread::Builder::new().name("password".to_owned()).spawn(move || {
+                lower_priority();
                 while let Some(job) = next(&waiting) {
                     metrics::passwords_waiting(-1.0);
                     if job.since.elapsed() >= WAIT_FOR_GONE_MAX && job.mailbox.has_left() {
@@ -128,6 +133,16 @@ fn argon2id(cost: Argon2Cost, password: &[u8], salt: &[u8], digest: &mut [u8]) -
     function
         .and_then(|function| function.hash_password_into(password, salt, digest))
         .is_ok()
+}
+
+/// Lets this thread yield to the others, so that a wave of logins does not delay messages and elections.
+fn lower_priority() {
+    // A filter may answer the call with SIGSYS.
+    if secure_computing_mode() == Ok(SecureComputingMode::Disabled)
+        && let Err(error) = rustix::process::nice(NICER)
+    {
+        tracing::debug!(%error, "the threads for passwords keep their priority");
+    }
 }
 
 fn next(waiting: &Mutex<Receiver<Job>>) -> Option<Job> {
