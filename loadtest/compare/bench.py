@@ -24,6 +24,7 @@ mqtt      CPU is for each delivered message. RabbitMQ has quorum queues, and so 
           log-entries: the proposals of three quiet cores over the messages that their edge has received.
 overload  Stored publishes are offered at 50 %, 150 % and 50 % of what the server carries. Latency counts from when one was due.
           Onset is the first five seconds at 150 %, recovery the second after the overload, and the bystander one more pair.
+stanzas   The nodes of `fleet`, with XMPP pairs that have resumption. So a session at its own leader pays for a copy on another machine.
 streams   Topics have `keep = 0`. The backlog is filled by `readings` at full speed and replayed by one MQTT client, beside ten pairs
           with 1 000 QoS 0 messages a second. PostgreSQL shares the generator's processor; its lag is the time from the last PUBACK
           to the last row.
@@ -405,7 +406,8 @@ def median(rounds: list[dict[str, Any]]) -> dict[str, Any]:
 # Those with long measurements come early, so that a run which meets its deadline ends soon after it.
 TABLES: dict[str, Callable[[Bench], str]] = {
     "cluster": bench_cluster.table, "cluster-overload": bench_cluster.overload_table,
-    "fleet": bench_fleet.messages_table, "failover": bench_fleet.failover_table, "manual": bench_manual.tables,
+    "fleet": bench_fleet.messages_table, "stanzas": bench_fleet.stanzas_table, "failover": bench_fleet.failover_table,
+    "manual": bench_manual.tables,
     "streams": bench_streams.table, "overload": bench_tables.overload, "storm": bench_tables.storm,
     "tenants": bench_tables.tenants, "bystander": bench_tables.bystander, "costs": bench_tables.costs, "mqtt": bench_tables.mqtt,
 }

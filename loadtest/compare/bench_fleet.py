@@ -1,5 +1,6 @@
-"""The tables `fleet` and `failover` of bench.py: three nodes under the load of real devices, and the death of one."""
+"""The tables `fleet`, `stanzas` and `failover` of bench.py: three nodes under the load of real devices, and the death of one."""
 
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -23,13 +24,25 @@ COST_TARGET, WAIT_TARGET = Target(0.6), Target(1.5)
 
 
 def messages(bench: "Bench", cluster: Cluster, rate: int) -> dict[str, Any]:
-    nodes = cluster.of(cluster.cores)
+    if not rate:
+        return saturated(bench, cluster)
     publishers = bench.size.publishers
+    groups = {"devices": {"count": publishers, "publish": {"topic": "fleet/u{n}/{thing}", "things": 5, "rate": float(rate), "qos": 1}},
+              "reader": {"first": publishers, "subscribe": {"topic": "fleet/#"}}}
+    return cost(bench, cluster, "mqtt", groups, 5 * publishers / rate)
+
+
+def stanzas(bench: "Bench", cluster: Cluster, rate: int) -> dict[str, Any]:
+    pair = {"count": bench.size.publishers // 2, "session": "persistent"}
+    groups = {"senders": pair | {"publish": {"to": "receivers", "rate": float(rate)}}, "receivers": pair | {"user": f"u{{n+{pair['count']}}}"}}
+    return cost(bench, cluster, "xmpp", groups, bench.size.publishers / rate)
+
+
+def cost(bench: "Bench", cluster: Cluster, protocol: str, groups: runs.Scenario, warm_up: float) -> dict[str, Any]:
+    nodes = cluster.of(cluster.cores)
     scenario: runs.Scenario = {
-        "name": "fleet", "warmup": runs.duration(max(bench.size.warm_up, 5 * publishers / rate)), "duration": runs.duration(bench.rows.seconds),
-        "drain": "60s", "servers": {"nodes": runs.server(nodes)}, "thresholds": {"disconnects": 0, "delivered_per_second": "> 0"},
-        "groups": {"devices": {"count": publishers, "publish": {"topic": "fleet/u{n}/{thing}", "things": 5, "rate": float(rate), "qos": 1}},
-                   "reader": {"first": publishers, "subscribe": {"topic": "fleet/#"}}}}
+        "name": "fleet", "warmup": runs.duration(max(bench.size.warm_up, warm_up)), "duration": runs.duration(bench.rows.seconds), "drain": "60s",
+        "servers": {"nodes": runs.server(nodes, protocol)}, "thresholds": {"disconnects": 0, "delivered_per_second": "> 0"}, "groups": groups}
     with runs.Run([bench.programs / "heronry-loadtest"], cluster.directory / "load", scenario, *runs.watching(node=nodes)) as run:
         run.release()
         outcome = run.outcome()
@@ -47,25 +60,38 @@ def saturated(bench: "Bench", cluster: Cluster) -> dict[str, Any]:
 
 
 def messages_table(bench: "Bench") -> str:
-    def key(build: str, rate: int) -> str:
-        return bench_cluster.key(bench, build, REPLICAS, f"fleet at {rate}")
+    return table(bench, f"{number(bench.size.publishers)} devices with five topics", messages, RATES, COST_TARGET)
 
-    if key("new", RATES[0]) not in bench.results:
+
+def stanzas_table(bench: "Bench") -> str:
+    return table(bench, f"{number(bench.size.publishers // 2)} XMPP pairs with resumption", stanzas, tuple(filter(None, RATES)), None)
+
+
+def table(bench: "Bench", title: str, load: Callable[["Bench", Cluster, int], dict[str, Any]], rates: tuple[int, ...], target: Target | None) -> str:
+    def key(build: str, rate: int) -> str:
+        return bench_cluster.key(bench, build, REPLICAS, f"{title} at {rate}")
+
+    def ratio_cell(new: dict[str, Any], old: dict[str, Any]) -> str:
+        if not (new and old):
+            return FAILED
+        ratio = new["cpu_us"] / old["cpu_us"]
+        return f"{ratio:.2f}" + (f" ({target.judge(ratio, {})})" if target else "")
+
+    if key("new", rates[0]) not in bench.results:
         with bench_cluster.clusters(bench, REPLICAS, 0, bench.size.publishers + 1) as running:
-            for cluster in running.values():
+            for cluster in running.values() if load is messages else ():
                 keep_nothing(cluster.binary, cluster.directory, cluster.nodes[1].flags, rules=FLEET_RULES)
             # The last load leaves a persistent session, whose filter no later one matches.
-            for rate in bench.size.rounds * RATES:
+            for rate in bench.size.rounds * rates:
                 for build, cluster in running.items():
-                    bench.add_round(key(build, rate), partial(messages, bench, cluster, rate) if rate else partial(saturated, bench, cluster))
-    results = {build: [bench.results[key(build, rate)] for rate in RATES] for build in bench_cluster.programs(bench)}
-    lines = [[f"three nodes, {number(bench.size.publishers)} devices with five topics", *(f"{number(rate)} a second" if rate else "saturated" for rate in RATES)]]
+                    bench.add_round(key(build, rate), partial(load, bench, cluster, rate))
+    results = {build: [bench.results[key(build, rate)] for rate in rates] for build in bench_cluster.programs(bench)}
+    lines = [[f"three nodes, {title}", *(f"{number(rate)} a second" if rate else "saturated" for rate in rates)]]
     for build, found in results.items():
         lines += [["CPU for a message, µs" if build == "new" else "the older build: CPU", *(cell(result.get("cpu_us")) for result in found)],
                   ["… latency p50 / p99, ms", *(latency(result["delivery"]) if result else FAILED for result in found)]]
     if "old" in results:
-        ratios = [new["cpu_us"] / old["cpu_us"] if new and old else None for new, old in zip(results["new"], results["old"])]
-        lines += [["CPU over that of the older build", *(f"{ratio:.2f} ({COST_TARGET.judge(ratio, {})})" if ratio else FAILED for ratio in ratios)]]
+        lines += [["CPU over that of the older build", *map(ratio_cell, results["new"], results["old"])]]
     return markdown(lines)
 
 

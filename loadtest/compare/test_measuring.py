@@ -156,7 +156,8 @@ class Scenarios(unittest.TestCase):
     def test_a_fleet_is_measured_at_three_nodes_and_while_one_is_killed(self) -> None:
         self.bench.rows = bench_cluster.Rows(seconds=1)
         with mock.patch.object(bench_fleet, "RATES", (50, 0)):
-            self.assertNotIn(bench_tables.FAILED, bench_fleet.messages_table(self.bench) + bench_fleet.failover_table(self.bench))
+            for table in bench_fleet.messages_table, bench_fleet.stanzas_table, bench_fleet.failover_table:
+                self.assertNotIn(bench_tables.FAILED, table(self.bench))
 
     def test_every_publish_of_an_overload_is_accounted_for(self) -> None:
         result = self.bench.overload("xmpp-early")
