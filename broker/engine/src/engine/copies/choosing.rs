@@ -155,7 +155,7 @@ impl Engine {
                 self.ask_for_holder(next, io);
             }
             (State::Copying | State::Unprotected, Some(search)) if has_exposed => {
-                self.ask_for_holder(search.tenure, io)
+                self.ask_for_holder(search.tenure, io);
             }
             (State::Copying, None) if feed.sent > feed.confirmed && io.elapsed >= feed.since + timeout => {
                 self.copies.lateness = (DOUBLINGS_MAX.min(self.copies.lateness.0 + 1), io.elapsed);
