@@ -14,7 +14,7 @@ use crate::edge::{
 };
 
 impl ConnectionRegistry {
-    /// A shard begins a new term on that node, under a map of so many shards as [`ToEdge::Lead`] says. The connections
+    /// A shard begins a new term on that node, under a map of so many shards as its `Lead` says. The connections
     /// in its slots attach in their turn, except the idle ones of a `lazy` protocol.
     pub(crate) fn lead(self: &Arc<Self>, shard: ShardId, node: NodeId, term: Term, shards: u16, lazy: Lazy) {
         let Some(known) = self.known(shard) else { return };
