@@ -528,10 +528,7 @@ impl<H: Hooks> Router<'_, H> {
     pub(super) fn forget(&mut self, io: &mut Io<'_>) {
         if !matches!(self.engine.role, Role::Following) {
             let sessions = std::mem::take(&mut self.engine.sessions);
-            let uncommitted = self.engine.pipeline.held().filter_map(|effect| match effect {
-                Effect::InRows(session, under_way) => Some((*session, &under_way[..])),
-                _ => None,
-            });
+            let uncommitted = self.engine.pipeline.held();
             self.engine.carried_over.keep(sessions, self.engine.term, uncommitted);
         }
         self.engine.role = Role::Following;

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use crate::world::World;
+use heronry_broker::link::{EdgeId, NodeId};
 use heronry_broker::testkit::conversation::{self, Conversation, How, Stage};
-use heronry_broker::testkit::{Act, Fault, Topology};
+use heronry_broker::testkit::{Act, Fault, Stall, Topology};
 use heronry_xmpp::jid::{FullJid, Jid};
 use heronry_xmpp::xml::{CLIENT, Element, Limits};
 
@@ -109,6 +110,68 @@ fn edge_dies_at_a_hand_over(is_known: bool) {
         world.settle();
         let broken = world.verdict(heronry_broker::testkit::Leniency::default());
         assert!(broken.is_empty(), "{what}: {broken:#?}");
+    }
+}
+
+/// The rows then still name the dead edge, while the former leader has the session at its new one.
+#[test]
+fn a_resumption_that_a_hand_over_leaves_uncommitted_is_repeated() {
+    for (device, seed) in (0..2).flat_map(|device| (0..3).map(move |seed| (device, seed))) {
+        for steps in 0.. {
+            let mut world = quiet(Topology::Apart, seed);
+            let shard = world.shard_of(&world.devices[device].account);
+            world.unaware_of_deaths = Some(shard);
+            world.fault(Fault::Node {
+                node: device,
+                keep_messages: false,
+                keep_batches: false,
+            });
+            world.restart_edges();
+            world.run(steps);
+            if world.devices[device].log.resumed > 0 {
+                break;
+            }
+            world.fault(Fault::Deposed {
+                shard,
+                keep_messages: false,
+                keep_batches: false,
+            });
+            world.settle();
+            let log = &world.devices[device].log;
+            assert_eq!((log.resumed, log.rebound), (1, 0), "{:?}", (device, seed, steps));
+        }
+    }
+}
+
+/// The former edge reports its closed socket late, and has the only state of the session that outlives the leader.
+#[test]
+fn an_edge_keeps_a_session_until_its_move_is_committed() {
+    let former = EdgeId {
+        node: NodeId(1),
+        start: 2,
+    };
+    for (seed, after) in (0..4).flat_map(|seed| (1..8).map(move |after| (seed, after))) {
+        for before in 0.. {
+            let mut world = quiet(Topology::Apart, seed);
+            let shard = world.shard_of(&world.devices[1].account);
+            world.stall(Stall::Edge(former));
+            world.devices[1].roams += 1;
+            world.fault(Fault::Socket { device: 1 });
+            world.run(before);
+            if world.devices[1].log.resumed > 0 {
+                break;
+            }
+            world.go_on();
+            world.run(after);
+            world.fault(Fault::Leader {
+                shard,
+                keep_messages: true,
+                keep_batches: false,
+            });
+            world.settle();
+            let log = &world.devices[1].log;
+            assert_eq!((log.resumed, log.rebound), (1, 0), "{:?}", (seed, before, after));
+        }
     }
 }
 

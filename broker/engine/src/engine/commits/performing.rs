@@ -126,7 +126,7 @@ impl<H: Hooks> Router<'_, H> {
                 self.engine.hold_for_copy(effect, io);
             }
             Effect::Copies(task) => self.engine.perform_for_copies(task, io),
-            Effect::InRows(..) => {}
+            Effect::InRows(..) | Effect::Left(..) => {}
             Effect::StartOver => io.out.push(Output::StartOver),
             Effect::Safe(replica) => self.engine.tell_safe(replica, io),
             Effect::Peer(to, message) if to == self.engine.id => self.peer_message(to, message, io),

@@ -10,7 +10,8 @@ use crate::engine::session::{Queued, Receipt};
 use crate::federation::Pair;
 use crate::link::address::NodeAddress;
 use crate::link::{
-    Durable, EdgeId, Forward, LastItemsRequest, PresenceBroadcast, RelationQuery, SessionId, ShardId, ToEdge, ToPeer,
+    Attachment, Durable, EdgeId, Forward, LastItemsRequest, PresenceBroadcast, RelationQuery, SessionId, ShardId,
+    ToEdge, ToPeer,
 };
 use heronry_rows::{Key, Timestamp, Value, Write};
 use heronry_xmpp::jid::BareJid;
@@ -132,6 +133,8 @@ pub enum Effect {
     /// The deliveries in flight to a detached session are in committed rows. Until then this effect holds the only
     /// certain copy.
     InRows(SessionId, Vec<Queued>),
+    /// A resumable session has left that edge in this state. Until the commit, its row says that it is still there.
+    Left(EdgeId, Box<Attachment>),
     /// The deliveries that this replica had in flight as leader are safe.
     Safe(EdgeId),
     /// The copying of sessions goes on.

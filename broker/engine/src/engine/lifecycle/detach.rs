@@ -33,7 +33,10 @@ impl<H: Hooks> Router<'_, H> {
     pub(crate) fn socket_gone(&mut self, detach: &Detach, io: &mut Io<'_>) {
         let Detach { edge, conn, clean, .. } = *detach;
         let Some(index) = self.engine.sessions.at(detach.session, edge, conn) else {
-            return io.send_to_edge(edge, self.engine.term, ToEdge::Detached { conn });
+            // The batch that has moved the session may not be committed. Until then the edge has its second copy.
+            let mut transaction = Transaction::of_shard();
+            transaction.to_edge(edge, ToEdge::Detached { conn });
+            return self.finish(transaction, io);
         };
         self.progress(index, 0, detach.released, &detach.voided, io);
         let Some(session) = self.engine.sessions.get(index) else {
@@ -146,6 +149,10 @@ impl Engine {
         let until = (now + max * 1_000_000).min(expires_at.unwrap_or(u64::MAX));
         let acknowledged = session.outbound.acknowledged();
         transaction.effects.extend(until_in_rows(session));
+        if session.is_resumable() && !self.alone {
+            let state = session.attachment(session.outbound.unreleased());
+            transaction.cause(Effect::Left(session.edge, Box::new(state)));
+        }
         let under_way = session.outbound.take();
         let sizes = || under_way.iter().map(|queued| queued.delivery.stanza.size());
         let drain = session.drain.get_or_insert_default();

@@ -13,7 +13,7 @@ use super::waking::{Found, State};
 use crate::engine::hooks::ClientIndex;
 use crate::engine::lifecycle::endings::Subject;
 use crate::engine::lifecycle::sweeps::Lost;
-use crate::engine::{Awake, Engine, Hooks, Io, Limits, Output, Router};
+use crate::engine::{Awake, Engine, Hooks, Io, Limits, Output, Router, Transaction};
 use crate::link::{Attachment, Call, Conn, EdgeId, Lazy, SessionId, Term, ToEdge};
 use heronry_xmpp::stream::StreamError;
 
@@ -212,13 +212,16 @@ impl<H: Hooks> Router<'_, H> {
             true => StreamError::conflict(),
             false => StreamError::reset().with_text("the session was given up"),
         };
-        io.send_to_edge(edge, self.engine.term, ToEdge::Close { conn, error });
         match self.lost_at(session, edge, conn) {
             // The device can resume the session.
             Some(index) => self.recover(index, attachment, io),
             None if index.is_none() => self.left_at_edge(&account, attachment.unreleased, io),
             None => {}
         }
+        // The edge then forgets the attachment, so all that replaces it has to be committed.
+        let mut transaction = Transaction::of(&name);
+        transaction.to_edge(edge, ToEdge::Close { conn, error });
+        self.finish(transaction, io);
     }
 
     /// An edge has done what a call has asked of it.

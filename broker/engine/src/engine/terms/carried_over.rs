@@ -14,7 +14,9 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use crate::engine::lifecycle::endings::{Ending, Subject};
 use crate::engine::session::{Queued, Session};
-use crate::engine::{Awake, BatchNo, Engine, Hooks, Io, Output, Role, Router, SessionIndex, Sessions, Transaction};
+use crate::engine::{
+    Awake, BatchNo, Effect, Engine, Hooks, Io, Output, Role, Router, SessionIndex, Sessions, Transaction,
+};
 use crate::failure_domains::FailureDomains;
 use crate::link::{Attachment, Delivery, EdgeId, Knowledge, NodeId, Origin, SessionId, Term, ToReplica, UnderWay};
 use heronry_xmpp::jid::BareJid;
@@ -49,18 +51,18 @@ struct Round {
     led: Term,
     /// A node that may have led since, with its view. Only the sessions that were exposed there can be unchanged.
     interim: Option<(NodeId, FailureDomains)>,
-    /// The deliveries in flight of those sessions whose detachment was not yet committed.
-    detaching: HashMap<SessionId, Vec<Queued>>,
+    /// The states in which sessions have left their connections without a commit, the last one first.
+    left: HashMap<SessionId, Vec<(EdgeId, Attachment)>>,
 }
 
 impl CarriedOver {
     /// Keeps the sessions of a finished round of the term `led`, and their deliveries in flight. `uncommitted` are the
-    /// deliveries of sessions whose detachment or end was not committed, so that their rows are missing.
+    /// effects that have waited for a commit. They have what the rows lack of the sessions that were detached or ended.
     pub(crate) fn keep<'s>(
         &mut self,
         sessions: Sessions,
         led: Term,
-        uncommitted: impl DoubleEndedIterator<Item = (SessionId, &'s [Queued])>,
+        uncommitted: impl DoubleEndedIterator<Item = &'s Effect>,
     ) {
         self.until = None;
         self.lost.clear();
@@ -70,42 +72,51 @@ impl CarriedOver {
                 self.under_way.insert(session.id, under_way);
             }
         }
-        let mut detaching: HashMap<SessionId, Vec<Queued>> = HashMap::new();
-        for (session, earlier) in uncommitted.rev() {
-            let safe = safe_without_row(earlier.iter());
-            if !safe.is_empty() {
-                self.under_way.entry(session).or_default().splice(0..0, safe);
+        let mut left: HashMap<SessionId, Vec<_>> = HashMap::new();
+        for effect in uncommitted.rev() {
+            match effect {
+                Effect::InRows(session, earlier) => {
+                    let safe = safe_without_row(earlier.iter());
+                    if !safe.is_empty() {
+                        self.under_way.entry(*session).or_default().splice(0..0, safe);
+                    }
+                }
+                Effect::Left(edge, state) => left.entry(state.session).or_default().push((*edge, (**state).clone())),
+                _ => {}
             }
-            let detaching = detaching.entry(session).or_default();
-            detaching.splice(0..0, earlier.iter().cloned());
         }
         self.rounds.push_front(Round {
             sessions,
             led,
             interim: None,
-            detaching,
+            left,
         });
         self.rounds.retain(|round| round.sessions.len() > 0);
         self.retired
             .extend(self.rounds.drain(ROUNDS_MAX.min(self.rounds.len())..));
     }
 
-    /// The state of a resumable session at that edge as this replica knew it when it led, and when that was.
-    pub(crate) fn attachment(&self, session: SessionId, edge: EdgeId) -> Option<(Knowledge, Attachment)> {
+    /// The states of a resumable session at that edge as this replica knew them when it led, and when that was. There is one
+    /// for each connection that the session's row may name.
+    pub(crate) fn attachments(&self, id: SessionId, edge: EdgeId) -> Vec<(Knowledge, Attachment)> {
         let mut rounds = self.rounds.iter();
-        let (round, session) = rounds.find_map(|it| Some((it, it.sessions.get(it.sessions.find(session)?)?)))?;
-        if session.edge != edge || !session.is_resumable() {
-            return None;
-        }
-        if (round.interim.as_ref()).is_some_and(|(node, view)| edge.node != *node && !view.is_close(edge.node)) {
-            return None;
-        }
-        let unreleased: Vec<&Queued> = match round.detaching.get(&session.id) {
-            Some(detaching) if !session.is_attached() => detaching.iter().collect(),
-            _ => session.outbound.unreleased().collect(),
+        let Some((round, session)) = rounds.find_map(|it| Some((it, it.sessions.get(it.sessions.find(id)?)?))) else {
+            return Vec::new();
         };
+        if (round.interim.as_ref()).is_some_and(|(node, view)| edge.node != *node && !view.is_close(edge.node)) {
+            return Vec::new();
+        }
+        let left = round.left.get(&id).into_iter().flatten();
+        let mut states = Vec::from_iter(left.filter(|(at, _)| *at == edge).map(|(_, state)| state.clone()));
+        if session.edge == edge && session.is_resumable() {
+            // A detached session no longer has its deliveries in memory.
+            let place = if session.is_attached() { 0 } else { states.len() };
+            states.insert(place, session.attachment(session.outbound.unreleased()));
+        }
+        states.sort_by_key(|state| state.conn);
+        states.dedup_by_key(|state| state.conn);
         let (term, is_copy) = (round.led, false);
-        Some((Knowledge { term, is_copy }, session.attachment(unreleased)))
+        Vec::from_iter(states.into_iter().map(|state| (Knowledge { term, is_copy }, state)))
     }
 
     /// This round has a session in memory, and its deliveries in flight too if it `is_described` by an attachment.

@@ -75,7 +75,13 @@ impl KnownHere<'_> {
         let (edge, conn) = (found.edge(), found.conn());
         let has_led_last = |(known, _): (Knowledge, _)| self.row.admits_state_of(known.term, false);
         (self.is_holder && self.copies.has(self.row.tenure, found.id, edge, conn))
-            || self.carried_over.attachment(found.id, edge).is_some_and(has_led_last)
+            || self.led(found).is_some_and(has_led_last)
+    }
+
+    /// The session at the connection that its row names, as this replica knew it when it led.
+    fn led(&self, found: &Found) -> Option<(Knowledge, Attachment)> {
+        let mut known = self.carried_over.attachments(found.id, found.edge()).into_iter();
+        known.find(|(_, it)| it.conn == found.conn())
     }
 }
 
@@ -87,7 +93,6 @@ impl Query {
             return State::Unknown;
         }
         let (edge, conn) = (found.edge(), found.conn());
-        let led = here.carried_over.attachment(found.id, edge);
         let held = here.copies.attachment(here.row.tenure, found.id, edge, conn);
         let of_copies = here.copies.knowledge_of(here.row.tenure).filter(|_| here.is_holder);
         // A session for which no copy has come is then known to have none.
@@ -97,7 +102,7 @@ impl Query {
         };
         let known = [
             self.attached.remove(&(found.id, conn)),
-            led.filter(|(_, it)| it.conn == conn),
+            here.led(found),
             of_copies.zip(held),
         ];
         match known.into_iter().flatten().max_by_key(|(knowledge, _)| *knowledge) {
@@ -307,7 +312,7 @@ impl<H: Hooks> Router<'_, H> {
             answer(copies.attachments(tenure, edge, missing), knowledge, false);
         }
         let mut led: BTreeMap<Knowledge, Vec<Attachment>> = BTreeMap::new();
-        for (knowledge, attachment) in missing.iter().filter_map(|it| carried_over.attachment(*it, edge)) {
+        for (knowledge, attachment) in missing.iter().flat_map(|it| carried_over.attachments(*it, edge)) {
             led.entry(knowledge).or_default().push(attachment);
         }
         let (newest, of_newest) = led.pop_last().unwrap_or_default();
