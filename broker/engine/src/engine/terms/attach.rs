@@ -169,10 +169,15 @@ impl<H: Hooks> Router<'_, H> {
         engine.read_account(account.as_str(), io);
         let found = engine.takeover.as_ref().and_then(|it| it.found(session));
         let is_held = found.is_some_and(|it| it.edge() == edge && it.conn() == conn && it.may_attach());
+        let (is_resumable, is_leading) = (found.is_some_and(Found::is_resumable), engine.is_leading());
         if is_held {
             engine.keep_attached(&attachment);
         }
-        let is_leading = engine.is_leading();
+        if is_held && is_resumable && is_leading {
+            // Accounts are taken up one by one, and would wait for the commit of each edge's claim in turn.
+            engine.claim_edge(edge, io);
+            engine.tenure_at(edge, io);
+        }
         match &mut engine.takeover {
             Some(takeover) if is_held => {
                 if !attachment.unreleased.is_empty() {
