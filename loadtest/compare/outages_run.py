@@ -160,8 +160,9 @@ class Load:
             calm_after = (calm_after or seconds) if self.is_calm() else None
             self.sleep(runs.POLL_SECONDS)
         self.sleep(until - time.monotonic())
-        # So that few devices, too, have sent something.
-        while self.counts()[0]["delivered"] == self.marked[0]["delivered"] and time.monotonic() < self.fault_ended + RECOVER_SECONDS:
+        # So that few devices, too, have sent something, and the probes have reported since the last call.
+        while (any(now["delivered"] == then["delivered"] for now, then in zip(self.counts(), self.marked))
+               and time.monotonic() < self.fault_ended + RECOVER_SECONDS):
             self.sleep(runs.POLL_SECONDS)
         (devices, probes), closed, closes = self.counts(), self.closes(), Counter[str]()
         for (_, cause), count in (closed - self.closed).items():
