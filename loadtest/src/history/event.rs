@@ -137,11 +137,6 @@ pub enum What {
         /// For which of its messages.
         number: u64,
     },
-    /// It speaks MQTT 5, and may have missed the refusal of a message that it repeats. Later ones may have passed that.
-    MqttInDoubt {
-        /// Which of its messages.
-        number: u64,
-    },
     /// It has received a message. A repeat that QoS 2 recognizes by the packet identifier is not recorded.
     MqttReceived {
         /// The publisher.

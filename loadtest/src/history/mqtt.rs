@@ -23,8 +23,6 @@ struct Published<'a> {
     /// The number of connections on which it was sent.
     times: usize,
     is_acknowledged: bool,
-    /// Whether its publisher may have missed a refusal of it.
-    is_in_doubt: bool,
 }
 
 /// What a subscriber saw.
@@ -64,18 +62,12 @@ pub(super) fn check(history: &History, found: &mut Vec<Violation>) {
                     place,
                     times: 0,
                     is_acknowledged: false,
-                    is_in_doubt: false,
                 };
                 published.entry((by, message.number)).or_insert(first).times += 1;
             }
             What::MqttAcknowledged { number } => {
                 if let Some(sent) = published.get_mut(&(by, *number)) {
                     sent.is_acknowledged = true;
-                }
-            }
-            What::MqttInDoubt { number } => {
-                if let Some(sent) = published.get_mut(&(by, *number)) {
-                    sent.is_in_doubt = true;
                 }
             }
             What::MqttReceived { from, message } => {
@@ -164,10 +156,10 @@ impl<'a> Subscriber<'a> {
         is_lacking.then_some("it was retained, and neither it nor a newer value came")
     }
 
-    /// Whether a message was sent only once, or is owed and was not refused.
+    /// Whether a message was sent only once, or is owed.
     fn is_judged(&self, sent: &Published<'_>) -> bool {
         let subscribed = self.subscribed(&sent.message.topic);
-        sent.times == 1 || (!sent.is_in_doubt && subscribed.is_some_and(|place| place < sent.place))
+        sent.times == 1 || subscribed.is_some_and(|place| place < sent.place)
     }
 
     /// The place of the SUBACK for a topic.
@@ -198,10 +190,6 @@ mod tests {
                 "acked" => {
                     let number = words[1].parse().unwrap();
                     ("p", What::MqttAcknowledged { number })
-                }
-                "doubted" => {
-                    let number = words[1].parse().unwrap();
-                    ("p", What::MqttInDoubt { number })
                 }
                 "reconnected" => ("s", What::MqttConnected),
                 "subscribed" => {
@@ -254,13 +242,6 @@ mod tests {
         assert_eq!(judge(story), NOTHING);
         let story = "sent 1 a 1, sent 2 b 1, subscribed #, got 2 b 1, got 1 a 1";
         assert_eq!(judge(story), ["1: it came after number 2"]);
-    }
-
-    #[test]
-    fn a_message_whose_refusal_was_missed_may_come_late_but_must_come() {
-        let story = "subscribed #, sent 1 a 1, sent 2 b 1, got 2 b 1, doubted 1, sent 1 a 1, acked 1";
-        assert_eq!(judge(&format!("{story}, got 1 a 1")), NOTHING);
-        assert_eq!(judge(story), ["1: it was acknowledged, and never came"]);
     }
 
     #[test]

@@ -20,7 +20,6 @@ use heronry_loadtest::history::{MqttMessage, What};
 use heronry_mqtt::{
     Ack, Connect, Packet, Property, Publish, QoS, RetainHandling, Subscribe, SubscriptionOptions, Version,
 };
-use heronry_node_config::Config;
 use heronry_xmpp::jid::BareJid;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -81,8 +80,8 @@ struct Roamer {
     devices: Arc<Devices>,
     /// The number of its last message.
     published: u16,
-    /// Messages with QoS 1 and 2 that have no PUBACK or PUBREC, each with the time at which it was first sent.
-    unanswered: BTreeMap<u16, (MqttMessage, Instant)>,
+    /// Messages with QoS 1 and 2 that have no PUBACK or PUBREC.
+    unanswered: BTreeMap<u16, MqttMessage>,
     /// Its own packet identifiers between PUBREC and PUBCOMP.
     released: BTreeSet<u16>,
     /// The broker's packet identifiers between PUBLISH and PUBREL.
@@ -307,8 +306,7 @@ impl Roamer {
             retain,
         };
         if qos > 0 {
-            self.unanswered
-                .insert(self.published, (message.clone(), Instant::now()));
+            self.unanswered.insert(self.published, message.clone());
         }
         self.publish(self.published, message, false);
     }
@@ -361,11 +359,7 @@ impl Roamer {
         self.record(What::MqttConnected);
         let releases = self.released.iter().map(|id| Packet::PubRel(Ack::new(*id)));
         self.out.extend(releases);
-        let timeout = Config::default().limits.shard.forward_timeout;
-        for (id, (message, sent_at)) in self.unanswered.clone() {
-            if self.speaks.0 == Version::V5 && sent_at.elapsed() >= timeout {
-                self.record(What::MqttInDoubt { number: message.number });
-            }
+        for (id, message) in self.unanswered.clone() {
             self.publish(id, message, true);
         }
         self.subscribe();
@@ -401,7 +395,7 @@ impl Roamer {
     }
 
     fn answered(&mut self, ack: &Ack) {
-        let (message, _) = self.unanswered.remove(&ack.id).expect("a message is answered once");
+        let message = self.unanswered.remove(&ack.id).expect("a message is answered once");
         if ack.reason.is_error() {
             return;
         }
