@@ -1,5 +1,8 @@
 """Restores after erasures that were about another account of the same name."""
 
+import re
+from datetime import datetime, timezone
+
 from nodes import run
 from restores import shipping
 from sites import Device, Site
@@ -14,6 +17,7 @@ def check_an_erasure_of_another_account_of_the_name_takes_only_what_it_has_destr
     old, folder = shipping(bench)
     old.add("bob", "shop")
     publish("bob", "bob/early")
+    early = datetime.now(timezone.utc)
     publish("shop", "bills/anna/early", "bills/bob/early")
     wrong = old.reached()
     publish("bob", "bob/late")
@@ -36,7 +40,10 @@ def check_an_erasure_of_another_account_of_the_name_takes_only_what_it_has_destr
     checked = new.command("restore", folder, "--at", right, "--check")
     told = new.json("restore", folder, "--at", right)["continuous"]
     (repeated,), (bob, anna) = told["later"], told["not_repeated"]
-    assert repeated.startswith(f"the values of bob@localhost from before {wrong[:19]}") and "a later account" in bob, told
+    # The detour has restored the last segment up to `wrong`, and a cluster without changes writes none.
+    fork = re.match(r"the values of bob@localhost from before (\S+) were erased", repeated)
+    assert fork and early < datetime.fromisoformat(fork[1]) <= datetime.fromisoformat(wrong), (early, wrong, told)
+    assert "a later account" in bob, told
     assert anna.endswith("run `heronry user erase anna@localhost --topics 'bills/anna/#'`"), told
     assert f"NOT repeated for the restored account:\n  {bob}\n  {anna}\n" in checked, checked
     assert [it["account"] for it in new.json("user", "erasures")] == ["bob@localhost"]
