@@ -19,9 +19,9 @@ pub(super) struct Pending {
     pub(super) changing: Option<Box<Stanza>>,
     /// `<enable/>` has been sent to the shard; nothing is read until it answers.
     pub(super) enabling: Option<sm::Enable>,
-    /// An unanswered `<r/>` (XEP-0198): how many frames had come before it, and when it came.
+    /// The oldest unanswered `<r/>` (XEP-0198): the frame that its answer waits for, and since when.
     pub(super) asked: Option<(u64, Duration)>,
-    /// The last frame before an `<r/>` that had to be answered without it.
+    /// The last frame before the newest `<r/>`, until an answer has counted it.
     pub(super) owes_ack: Option<u64>,
     /// Since when the shard has answered nothing of what it was sent.
     pub(super) waits_since: Option<Duration>,

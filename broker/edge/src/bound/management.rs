@@ -57,7 +57,9 @@ impl Bound {
         if last == self.accepted && self.pending.asked.is_none() {
             return self.write_ack(io);
         }
-        self.pending.make_mut().asked.get_or_insert((last, io.elapsed)).0 = last;
+        let pending = self.pending.make_mut();
+        let first = pending.owes_ack.replace(last).unwrap_or(last);
+        pending.asked.get_or_insert((first, io.elapsed));
         self.answer_request(false, io);
     }
 
@@ -67,8 +69,9 @@ impl Bound {
         let Some(pending) = self.pending.get_mut() else { return };
         let owed = pending.owes_ack.take_if(|frame| *frame <= self.accepted);
         let asked = pending.asked.take_if(|(frame, _)| now || *frame <= self.accepted);
-        if let Some((frame, _)) = asked.filter(|(frame, _)| *frame > self.accepted) {
-            pending.owes_ack = Some(frame);
+        if pending.owes_ack.is_some() && asked.is_some_and(|(frame, _)| frame <= self.accepted) {
+            // Further requests have come meanwhile. A device that keeps asking must not wait for the last of them.
+            pending.asked = Some((self.accepted + 1, io.elapsed));
         }
         if owed.is_some() || asked.is_some() {
             self.write_ack(io);

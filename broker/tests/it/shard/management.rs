@@ -133,6 +133,24 @@ fn who_asks_once_hears_of_a_slow_commit_in_the_end() {
     assert_eq!(broker.heard(juliet), "");
 }
 
+#[test]
+fn a_later_request_does_not_delay_the_answer_to_an_earlier_one() {
+    let mut broker = broker(|_| ());
+    let (juliet, _) = managed(&mut broker, "juliet");
+    broker.hold_commits();
+    let asking = "<message to='romeo@example.org' type='chat'><body>later</body></message><r xmlns='urn:xmpp:sm:3'/>";
+    assert_eq!(broker.say(juliet, &asking.repeat(2)), "");
+    for count in 1..=3 {
+        assert_eq!(broker.say(juliet, asking), "");
+        broker.commit(1);
+        assert_eq!(broker.heard(juliet), format!("<a xmlns='urn:xmpp:sm:3' h='{count}'/>"));
+    }
+    broker.commit(usize::MAX);
+    assert!(broker.heard(juliet).ends_with("<a xmlns='urn:xmpp:sm:3' h='5'/>"));
+    broker.pass(Duration::from_secs(3));
+    assert_eq!(broker.heard(juliet), "");
+}
+
 /// §5, example 14: a device that comes too late knows at least what need not be sent again.
 #[test]
 fn who_comes_too_late_hears_how_far_it_had_come() {
