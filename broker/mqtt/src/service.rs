@@ -65,6 +65,7 @@ impl Service for MqttService<'_> {
         self.expire_clients(io);
         self.tick_sequencer(io);
         self.tick_resending(io);
+        self.ask_for_repeats(io);
         self.tick_flushes(io);
         self.tick_retrievals(io);
         self.watch_members(io);

@@ -189,8 +189,8 @@ enum State {
     Connected,
 }
 
-/// Names a frame of a connection.
-#[derive(Clone, Debug)]
+/// Names a frame of a connection. The default names none.
+#[derive(Clone, Debug, Default)]
 pub struct FrameRef {
     client: String,
     connection: u64,

@@ -66,6 +66,25 @@ fn unsuback_waits_until_no_shard_chooses_the_member() {
 }
 
 #[test]
+fn a_further_filter_does_not_wait_for_a_shard_that_has_failed_long_after_the_term_began() {
+    let mut world = world();
+    let (far, here, _) = world.near_and_far();
+    let client = world.subscriber("ann/sub", "first", 1);
+    world.fault(Fault::Leader {
+        shard: world.shard_of(&desk("ann").bare()),
+        keep_messages: false,
+        keep_batches: true,
+    });
+    wait(&mut world, OVERDUE);
+    world.clients[client].answers.clear();
+    world.stall(Stall::Shard(far));
+    world.send_subscribe(client, &here, without_values(), &[]);
+    world.drain();
+    assert_eq!(world.clients[client].answers.len(), 1);
+    assert_eq!(world.reason(client), Reason(1));
+}
+
+#[test]
 fn a_further_filter_waits_for_every_shard_that_may_repeat_older_messages() {
     let mut world = world();
     let (far, here, _) = world.near_and_far();

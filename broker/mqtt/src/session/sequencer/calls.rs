@@ -210,10 +210,11 @@ impl Sequencer {
         matches!(query, Query::Publish).then(|| frame_ref.client())
     }
 
-    /// Whether a call is for a SUBACK or UNSUBACK that its client can still get.
+    /// Whether a call is for a SUBACK or UNSUBACK that its client can still get, or for the shard itself.
     fn lasts(&self, call: &Call) -> bool {
         let is_open = |frames: &Frames| frames.connection == call.frame_ref.connection && frames.disconnect().is_none();
-        call.is_lasting && self.frames.get(call.frame_ref.client()).is_some_and(is_open)
+        let client = call.frame_ref.client();
+        call.is_lasting && (client.is_empty() || self.frames.get(client).is_some_and(is_open))
     }
 
     /// Adds a call that is not sent, and returns its number. It ends by [`MqttService::call_answered`] or in time.

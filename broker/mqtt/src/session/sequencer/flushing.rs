@@ -26,6 +26,10 @@ pub(super) struct Flush {
     through: Option<u64>,
 }
 
+fn flush_call(to: ShardId, waiting: FrameRef) -> Call {
+    Call::new(to, Some(PeerBody::Flush(String::new())), waiting, NO_PAGE)
+}
+
 impl MqttService<'_> {
     /// A term begins with a subscription, for which a former leader may have delivered messages without rows.
     pub(in crate::session) fn expect_repeats(&mut self) {
@@ -33,6 +37,17 @@ impl MqttService<'_> {
             && self.engine.feature_level() >= heronry_broker_engine::levels::SEQUENCER
         {
             self.mqtt.sessions.unflushed = (0..self.engine.config().map.shards()).map(ShardId).collect();
+        }
+    }
+
+    /// Asks all shards for those messages, once in a term. Otherwise a SUBSCRIBE would wait for a shard that fails days later.
+    pub(crate) fn ask_for_repeats(&mut self, io: &mut Io<'_>) {
+        let sessions = &mut self.mqtt.sessions;
+        if sessions.unflushed.is_empty() || std::mem::replace(&mut self.mqtt.sequencer.has_asked_for_repeats, true) {
+            return;
+        }
+        for to in sessions.unflushed.clone() {
+            self.call_topic(flush_call(to, FrameRef::default()).lasting(), io);
         }
     }
 
@@ -51,8 +66,7 @@ impl MqttService<'_> {
             return false;
         };
         for to in shards {
-            let flush = Some(PeerBody::Flush(String::new()));
-            self.call_topic(Call::new(to, flush, held.clone(), NO_PAGE), io);
+            self.call_topic(flush_call(to, held.clone()), io);
         }
         true
     }

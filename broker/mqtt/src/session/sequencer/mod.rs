@@ -51,6 +51,8 @@ pub(crate) struct Sequencer {
     strained: BTreeMap<ShardId, VecDeque<String>>,
     /// By the client whose publishes they wait for. The pages that other shards have open bound them.
     flushes: BTreeMap<String, Vec<flushing::Flush>>,
+    /// Whether this leader has sent the flushes of its term.
+    has_asked_for_repeats: bool,
 }
 
 impl Sequencer {
