@@ -25,6 +25,25 @@ fn a_client_of_a_dead_edge_that_returns_before_the_sweep_takes_over_nothing_and_
 }
 
 #[test]
+fn the_connections_of_a_dead_edge_end_in_smaller_slices_while_commits_are_late() {
+    let mut crowd = Crowd::new(false).with_clients();
+    crowd.step(|shard, io| shard.edge_died(EDGE, io));
+    let mut slice_after = |commit_millis| {
+        for _ in 0..6 {
+            crowd.elapsed += Duration::from_millis(commit_millis);
+            crowd.round();
+        }
+        let batches = crowd.pending.iter().filter(|it| matches!(it, Output::Propose { .. }));
+        batches.count()
+    };
+    let [in_time, late, in_time_again] = [5, 200, 5].map(&mut slice_after);
+    assert!(late > 0 && late <= in_time / 4, "{late} against {in_time}");
+    assert!(in_time_again >= 4 * late, "{in_time_again} against {late}");
+    crowd.run();
+    assert_eq!(crowd.counts(), (0, CROWD));
+}
+
+#[test]
 fn deliveries_under_way_to_a_dead_edge_are_stored_once_in_slices() {
     for starts_over in [false, true] {
         let mut crowd = Crowd::new(false).with_devices();

@@ -20,7 +20,7 @@ use crate::link::{Conn, EdgeId, Forward, SessionId};
 use crate::rows::Counted;
 use heronry_xmpp::jid::BareJid;
 
-/// Rows read, rows written and messages sent in one slice; its last ending may go beyond.
+/// Rows read, rows written and messages sent in one slice at full pace; its last ending may go beyond.
 const SLICE: usize = 512;
 
 /// The target of an ending.
@@ -83,6 +83,8 @@ pub(crate) struct Endings {
     waiting: HashMap<Subject, Vec<Ending>>,
     /// The work done in this slice.
     work: usize,
+    /// Whether that has reached the size of a slice.
+    is_full: bool,
     /// The last batch of the slice.
     batch: BatchNo,
     /// Whether expired sessions may remain since the last tick.
@@ -104,8 +106,15 @@ impl Endings {
         }
     }
 
-    fn is_full(&self) -> bool {
-        self.work >= SLICE
+    /// Whether further endings wait for the commit of a slice.
+    pub(super) fn is_full(&self) -> bool {
+        self.is_full
+    }
+
+    /// Begins the next slice. Returns whether the last one was full.
+    fn begin_slice(&mut self) -> bool {
+        self.work = 0;
+        std::mem::take(&mut self.is_full)
     }
 }
 
@@ -168,20 +177,20 @@ impl<H: Hooks> Router<'_, H> {
 
     /// Batches have been committed: the next slice may begin.
     pub(crate) fn endings_committed(&mut self, io: &mut Io<'_>) {
-        if self.engine.pipeline.is_committed(self.engine.endings.batch)
-            && std::mem::take(&mut self.engine.endings.work) >= SLICE
-        {
+        if self.engine.pipeline.is_committed(self.engine.endings.batch) && self.engine.endings.begin_slice() {
             self.continue_endings(io);
+            self.engine.sweep_later(io);
         }
     }
 
     /// Continues on a tick: sessions may have expired, and no commit follows a slice that wrote nothing.
     pub(crate) fn tick_endings(&mut self, io: &mut Io<'_>) {
         if self.engine.pipeline.is_committed(self.engine.endings.batch) {
-            self.engine.endings.work = 0;
+            self.engine.endings.begin_slice();
         }
         self.engine.endings.may_be_overdue = true;
         self.continue_endings(io);
+        self.engine.sweep_later(io);
     }
 
     /// Carries out one slice. During an effect the work of an ending would be deferred and not counted, so it waits for
@@ -199,6 +208,7 @@ impl<H: Hooks> Router<'_, H> {
             }
             self.perform_ready(&mut counted);
             self.engine.endings.work += 1 + rows.read() + work_of(&io.out[outputs..]);
+            self.engine.endings.is_full = self.engine.endings.work >= self.engine.overload.pace.slice(SLICE);
             self.engine.endings.batch = self.engine.pipeline.waits_for(None);
         }
         if self.engine.endings.is_full() {

@@ -62,6 +62,13 @@ impl Engine {
         });
     }
 
+    /// Asks for the next slice of a sweep, unless the endings of the last one wait for a commit.
+    pub(super) fn sweep_later(&mut self, io: &mut Io<'_>) {
+        if !self.sweeps.is_empty() && !self.endings.is_full() {
+            self.recover_later(io);
+        }
+    }
+
     /// A connection logs in: its edge is back, if it counted as dead.
     pub(crate) fn spare(&mut self, edge: EdgeId, conn: Conn) {
         for sweep in self.sweeps.iter_mut().filter(|sweep| sweep.ends(edge, conn, false)) {
@@ -76,7 +83,7 @@ impl<H: Hooks> Router<'_, H> {
         let Some(mut sweep) = self.engine.sweeps.pop_front() else {
             return;
         };
-        let slice = self.engine.config.recovery_slice;
+        let slice = self.engine.overload.pace.slice(self.engine.config.recovery_slice);
         if let Some(from) = sweep.next_client.take() {
             sweep.next_client = self.clients().sweep(&sweep, &from, slice, io);
         }
@@ -93,10 +100,8 @@ impl<H: Hooks> Router<'_, H> {
         if sweep.next_client.is_some() || sweep.next_session.is_some() {
             self.engine.sweeps.push_front(sweep);
         }
-        if !self.engine.sweeps.is_empty() {
-            self.engine.recover_later(io);
-        }
         self.continue_endings(io);
+        self.engine.sweep_later(io);
     }
 
     /// Has all sweeps judge one session now.

@@ -5,6 +5,7 @@
 //! of a failover only wait. The limit follows from Little's law, and is at least `commit_queue_min`.
 
 mod baseline;
+mod pace;
 mod relief;
 
 use std::time::Duration;
@@ -15,6 +16,7 @@ use crate::link::Forward;
 use baseline::{Baseline, Wait};
 use heronry_xmpp::stanza::{IqType, Kind, MessageType, StanzaError};
 use heronry_xmpp::xep::pubsub;
+use pace::Pace;
 use relief::Offered;
 
 pub use relief::Relief;
@@ -44,6 +46,7 @@ pub(super) struct Overload {
     /// When the last probe was committed.
     probed_at: Duration,
     baseline: Baseline,
+    pub(super) pace: Pace,
     grace_until: Duration,
     /// When a stanza was refused last, or shedding began.
     refused_at: Duration,
@@ -73,6 +76,7 @@ impl Overload {
     pub(super) fn after_failover(now: Duration) -> Self {
         Self {
             grace_until: now + FAILOVER_GRACE,
+            pace: Pace::slowest(),
             ..Self::default()
         }
     }
@@ -94,6 +98,9 @@ impl Overload {
 
     /// Time has passed.
     pub(super) fn tick(&mut self, now: Duration) {
+        if self.probe.is_none() {
+            self.pace.recover();
+        }
         self.is_shedding =
             matches!(self.state, State::Shedding { .. } | State::Trying) && now < self.refused_at + INTERVAL;
     }
@@ -128,6 +135,7 @@ impl Overload {
         };
         let (took, depth) = (now.saturating_sub(began), std::mem::take(&mut self.depth));
         let floor = limits.commit_queue_min.max(1);
+        self.pace.follow(took, target);
         self.baseline.follow(took, self.wait_at(depth, floor), now);
         let unqueued = self.baseline.get() * 2;
         let is_late = !target.is_zero() && took > target.max(unqueued) && now >= self.grace_until;

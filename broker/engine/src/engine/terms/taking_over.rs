@@ -57,7 +57,7 @@ impl<H: Hooks> Router<'_, H> {
         if !self.engine.is_leading() && self.engine.may_lead(io) {
             self.begin_leading(io);
         }
-        if self.engine.is_leading() && !self.in_slice(io, Self::continue_urgent) {
+        if self.engine.is_leading() && !self.in_slice(SLICE, io, Self::continue_urgent) {
             self.engine.recover_later(io);
         }
         self.engine.edges.send_pulls(self.engine.term, io);
@@ -80,7 +80,7 @@ impl<H: Hooks> Router<'_, H> {
         }
         if self.engine.is_leading() {
             let before = self.engine.pipeline.waits_for(None);
-            self.in_slice(io, Self::continue_idle);
+            self.in_slice(self.engine.overload.pace.slice(SLICE), io, Self::continue_idle);
             let after = self.engine.pipeline.waits_for(None);
             if let Some(takeover) = self.engine.takeover.as_mut().filter(|_| after != before) {
                 takeover.batch = after;
@@ -89,10 +89,10 @@ impl<H: Hooks> Router<'_, H> {
     }
 
     /// Repeats a step while it finds work, for one slice. Returns whether it has come to the end.
-    fn in_slice(&mut self, io: &mut Io<'_>, step: fn(&mut Self, &mut Io<'_>) -> bool) -> bool {
+    fn in_slice(&mut self, size: usize, io: &mut Io<'_>, step: fn(&mut Self, &mut Io<'_>) -> bool) -> bool {
         let (rows, mut work, mut steps) = (Counted::new(io.rows), 0, 0);
         let io = &mut io.reading(&rows);
-        while work + rows.read() < SLICE && steps < self.engine.config.recovery_slice {
+        while work + rows.read() < size && steps < self.engine.config.recovery_slice {
             let outputs = io.out.len();
             if !step(self, io) {
                 return true;

@@ -366,12 +366,16 @@ impl Engine {
         let Some(takeover) = self.takeover.as_ref().filter(|it| !it.has_read_all()) else {
             return false;
         };
-        !self.edges.lazy.xmpp || (takeover.has_ticked && takeover.accounts.len() < WAITING_MAX && !self.is_pass_held)
+        !self.edges.lazy.xmpp
+            || (takeover.has_ticked
+                && takeover.accounts.len() < self.overload.pace.slice(WAITING_MAX)
+                && !self.is_pass_held)
     }
 
     /// Reads the next slice of the pass: the session rows, and the unavailable presence that a former term has left.
     pub(super) fn read_on(&mut self, io: &Io<'_>) {
-        let (mut rows, mut slots) = (self.config.recovery_slice.min(PASS_ROWS), PASS_SLOTS);
+        let mut rows = self.overload.pace.slice(self.config.recovery_slice.min(PASS_ROWS));
+        let mut slots = PASS_SLOTS;
         while rows > 0 && slots > 0 {
             let Some(takeover) = self.takeover.as_mut().filter(|it| !it.has_read_all()) else {
                 return;
