@@ -8,12 +8,13 @@ use heronry_cluster::{
     map::{ClusterMap, Command, SECRET, is_secret},
     member::WeakMember,
 };
-use heronry_xmpp::{hex, stream::ResponderConfig};
+use heronry_xmpp::{backoff::Backoff, hex, stream::ResponderConfig};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::watch;
 
-/// How long it waits before it proposes a secret again.
-const TRY_AGAIN: Duration = Duration::from_secs(2);
+/// How long it waits before it proposes a secret again: at first, and at most. A new cluster's first leader comes at once, and
+/// the listeners wait for the secret.
+const TRY_AGAIN: (Duration, Duration) = (Duration::from_millis(25), Duration::from_secs(2));
 
 /// Has the edge take the cluster's secret, or the cluster this node's, if it has none. Says when that is done; until
 /// then the edge has its own.
@@ -25,6 +26,7 @@ pub(super) fn agree(
 ) -> watch::Receiver<bool> {
     let (done, agreed) = watch::channel(false);
     tokio::spawn(async move {
+        let mut backoff = Backoff::new(TRY_AGAIN.0, TRY_AGAIN.1);
         while let Some(secret) = wait(&member, &own).await {
             if let Some(secret) = secret {
                 config.unknown_users.agree(&secret);
@@ -33,6 +35,7 @@ pub(super) fn agree(
                 let _ = done.send(true);
                 return;
             }
+            tokio::time::sleep(backoff.next_delay()).await;
         }
     });
     agreed
@@ -66,7 +69,6 @@ async fn wait(member: &WeakMember, own: &[u8]) -> Option<Option<Vec<u8>>> {
     };
     // Nobody leads, or a program leads that does not know of it.
     tracing::debug!(error = %map, "the cluster has no secret yet");
-    tokio::time::sleep(TRY_AGAIN).await;
     Some(None)
 }
 
