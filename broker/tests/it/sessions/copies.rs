@@ -142,13 +142,16 @@ fn the_edge_of_a_machine_dies_a_moment_before_its_core() {
     });
 }
 
+/// With the later seeds, the next round repeats a resumption of which the holder has a copy.
 #[test]
 fn a_shard_starts_over_and_its_machine_dies_at_every_step() {
-    at_every_step(balcony, Topology::Together, 7, |world, machine, draw| {
-        let shard = world.shard_of(&world.devices[machine].account);
-        world.fault(Fault::Commit { shard });
-        dies_soon(world, machine, draw);
-    });
+    for seed in [7, 12, 23] {
+        at_every_step(balcony, Topology::Together, seed, |world, machine, draw| {
+            let shard = world.shard_of(&world.devices[machine].account);
+            world.fault(Fault::Commit { shard });
+            dies_soon(world, machine, draw);
+        });
+    }
 }
 
 #[test]

@@ -105,7 +105,10 @@ impl Query {
             here.led(found),
             of_copies.zip(held),
         ];
-        match known.into_iter().flatten().max_by_key(|(knowledge, _)| *knowledge) {
+        // A connection repeats a resumption whose answer it has missed, and that numbers the deliveries anew.
+        let is_outdated = |it: &Attachment| found.row.tenure != 0 && it.released < found.row.released;
+        let known = known.into_iter().flatten().filter(|(_, it)| !is_outdated(it));
+        match known.max_by_key(|(knowledge, _)| *knowledge) {
             Some((newest, attachment)) if newest.is_copy || here.row.admits_state_of(newest.term, lacks_copy) => {
                 State::Known(Box::new(attachment))
             }
