@@ -133,7 +133,7 @@ impl Outgoing {
             .push_back(Item { delivery, end, counted });
     }
 
-    /// The delivery will not be in the stream, which has ended: it stays unreleased.
+    /// The delivery is not released by being written: its stream has ended, or it precedes `<enabled/>`.
     pub(super) fn keep(&mut self, delivery: Delivery) {
         self.sent(delivery, u64::MAX);
     }
@@ -175,11 +175,10 @@ impl Outgoing {
         let mut handled = counters.acknowledged.acknowledge(counters.sent, h)?;
         counters.acknowledged = h;
         counters.asked = false;
-        while handled > 0 {
-            // What it has handled it has been sent, and so has everything before.
-            let Some(item) = self.in_flight.make_mut().queue.pop_front() else {
-                break;
-            };
+        // A device that acknowledges has read `<enabled/>`, and all that came before it.
+        while let Some(in_flight) = self.in_flight.get_mut()
+            && let Some(item) = in_flight.queue.pop_front_if(|item| handled > 0 || !item.counted)
+        {
             handled -= u32::from(item.counted);
             self.forget(&item);
         }
@@ -270,8 +269,9 @@ impl Outgoing {
 
     /// Whether the device is to be asked how far it is; it counts as asked from now on.
     pub(super) fn asks(&mut self) -> bool {
+        let is_kept = || self.in_flight.queue.back().is_some_and(|item| item.end == u64::MAX);
         match &mut self.counters {
-            Some(counters) if !counters.asked && counters.sent != counters.acknowledged => {
+            Some(counters) if !counters.asked && (counters.sent != counters.acknowledged || is_kept()) => {
                 counters.asked = true;
                 true
             }
@@ -413,6 +413,18 @@ mod tests {
         assert_eq!(outgoing.released(), 5);
         assert!(outgoing.unreleased().is_empty());
         assert!(outgoing.is_inactive());
+    }
+
+    #[test]
+    fn what_precedes_enabled_is_asked_for_and_released_by_the_first_acknowledgement() {
+        let mut outgoing = Outgoing::after(0, None);
+        assert!(outgoing.receive(1));
+        outgoing.keep(iq(1));
+        outgoing.count_from_here();
+        outgoing.written(100);
+        assert_eq!((outgoing.released(), outgoing.asks()), (0, true));
+        outgoing.acknowledge(Counter::ZERO).unwrap();
+        assert_eq!((outgoing.released(), outgoing.asks()), (1, false));
     }
 
     #[test]

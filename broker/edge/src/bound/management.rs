@@ -86,7 +86,7 @@ impl Bound {
     }
 
     pub(super) fn managed(&mut self, managed: &Managed, config: &Config, io: &mut Io<'_>) {
-        if self.pending.make_mut().enabling.take().is_none() {
+        if self.pending.enabling.is_none() {
             return;
         }
         if self.pending.frames.is_empty() {
@@ -94,6 +94,7 @@ impl Bound {
         }
         // The shard gave these before: they do not count.
         self.write_held(io);
+        self.pending.make_mut().enabling = None;
         self.outgoing.count_from_here();
         self.managed = Some(managed.base);
         self.resumable_for = resumable_for(managed);

@@ -361,7 +361,11 @@ impl Bound {
             return self.outgoing.keep(delivery);
         }
         delivery.write(&self.full, io.bytes);
-        self.outgoing.sent(delivery, io.put_out());
+        match self.pending.enabling {
+            // The device has asked for acknowledgements, so the socket's word is not enough any more.
+            Some(_) => self.outgoing.keep(delivery),
+            None => self.outgoing.sent(delivery, io.put_out()),
+        }
     }
 
     /// The stream's end has been written, or its socket is gone. The first cause counts.

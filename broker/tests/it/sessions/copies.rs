@@ -154,13 +154,16 @@ fn a_shard_starts_over_and_its_machine_dies_at_every_step() {
     }
 }
 
+/// With the later seed, an edge dies with a message that it has written between `<enable/>` and `<enabled/>`.
 #[test]
 fn a_leader_hands_over_and_its_machine_dies_at_every_step() {
-    at_every_step(balcony, Topology::Together, 8, |world, machine, draw| {
-        let shard = world.shard_of(&world.devices[machine].account);
-        world.fault(hand_over(shard, draw.below(2) == 0));
-        dies_soon(world, machine, draw);
-    });
+    for seed in [8, 25] {
+        at_every_step(balcony, Topology::Together, seed, |world, machine, draw| {
+            let shard = world.shard_of(&world.devices[machine].account);
+            world.fault(hand_over(shard, draw.below(2) == 0));
+            dies_soon(world, machine, draw);
+        });
+    }
 }
 
 #[test]
