@@ -65,12 +65,14 @@ impl MqttService<'_> {
         upkeep.label = if configured.is_empty() { stored } else { configured }.to_owned();
         upkeep.is_stale = upkeep.label != stored;
         let prefix = shard_key(Table::MqttFilter, self.engine.own_slot(), &[]);
-        self.mqtt.sessions.subscriptions = Cache::new(prefix, self.is_indexed());
+        self.mqtt.sessions.subscriptions = Cache::new(prefix.clone(), self.is_indexed());
         if self.is_indexed() {
-            self.expect_repeats();
             self.mqtt.sessions.routing.count_anew();
             // That is all for a shard with hardly a subscription.
             self.review(PAGE_MIN, io);
+            if !io.rows.scan(&prefix, &prefix, 1)?.is_empty() {
+                self.expect_repeats();
+            }
         }
         Ok(())
     }
