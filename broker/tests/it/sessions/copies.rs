@@ -409,9 +409,12 @@ fn an_inactive_device_gets_no_repeat_if_its_edge_dies_while_it_drops_outdated_pr
             world.run(draw.below(40));
             say(&mut world, 2, "<active xmlns='urn:xmpp:csi:0'/>");
         }
+        // Presence is accepted before it reaches an edge, so it is lost with the messages of a leader.
+        let mut keeps_presence = true;
         if seed % 5 == 0 {
             world.run(draw.below(40));
-            world.fault(hand_over(shard, draw.below(2) == 0));
+            keeps_presence = draw.below(2) == 0;
+            world.fault(hand_over(shard, keeps_presence));
         }
         assert!(world.until(8, |world| world.devices[2].note_shown()), "seed {seed}");
         world.fault(death(0, 0));
@@ -426,7 +429,9 @@ fn an_inactive_device_gets_no_repeat_if_its_edge_dies_while_it_drops_outdated_pr
             last.is_none() && statuses.is_sorted_by(|one, next| one < next),
             "seed {seed}: {texts:?}"
         );
-        assert_eq!(statuses.last(), Some(&Some("2".to_owned())), "seed {seed}");
+        if keeps_presence {
+            assert_eq!(statuses.last(), Some(&Some("2".to_owned())), "seed {seed}");
+        }
         assert_eq!(world.devices[2].log.rebound, 0, "seed {seed}");
     }
 }
