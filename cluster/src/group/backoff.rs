@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use heronry_storage::NodeId;
 use tokio::time::Instant;
 
 /// The first pause after others did not want to vote, which has changed nothing. Doubles up to [`PAUSE`].
@@ -97,12 +96,12 @@ impl Backoff {
         self.gave_way.is_some()
     }
 
-    /// Another asks whether it would have this replica's vote: no, if this one is being elected, or asks itself and has
-    /// the lower id.
-    pub(super) fn gives_way(&mut self, other: NodeId, me: NodeId, now: Instant, save_time: Duration) -> bool {
+    /// Another asks whether it would have this replica's vote: no, if this one is being elected, or asks itself and
+    /// `goes_first`.
+    pub(super) fn gives_way(&mut self, goes_first: bool, now: Instant, save_time: Duration) -> bool {
         let last = self.last.filter(|last| last.became_election);
         let stands = last.is_some_and(|last| now < last.ended + PAUSE.max(SAVES * save_time));
-        if stands || (self.asks && me < other) {
+        if stands || (self.asks && goes_first) {
             return false;
         }
         if !std::mem::replace(&mut self.gave_way_once, true) {
@@ -129,8 +128,6 @@ mod tests {
 
     const FAST: Duration = Duration::from_millis(1);
     const SLOW: Duration = Duration::from_millis(500);
-    const A: NodeId = NodeId(1);
-    const B: NodeId = NodeId(2);
 
     /// How long after its last attempt a replica asks again.
     fn pause_of(backoff: &Backoff, since: Instant, save_time: Duration) -> Duration {
@@ -176,8 +173,8 @@ mod tests {
         let (mut a, mut b) = (Backoff::default(), Backoff::default());
         a.asks();
         b.asks();
-        assert!(!a.gives_way(B, A, now, FAST));
-        assert!(b.gives_way(A, B, now, FAST));
+        assert!(!a.gives_way(true, now, FAST));
+        assert!(b.gives_way(false, now, FAST));
         assert!(b.has_given_way() && !a.has_given_way());
     }
 
@@ -187,8 +184,8 @@ mod tests {
         let mut backoff = Backoff::default();
         backoff.asks();
         backoff.stands(now, 0.0);
-        assert!(!backoff.gives_way(A, B, now + SAVES * SLOW - FAST, SLOW));
-        assert!(backoff.gives_way(A, B, now + SAVES * SLOW, SLOW));
+        assert!(!backoff.gives_way(false, now + SAVES * SLOW - FAST, SLOW));
+        assert!(backoff.gives_way(false, now + SAVES * SLOW, SLOW));
     }
 
     #[test]
@@ -196,7 +193,7 @@ mod tests {
         let now = Instant::now();
         let mut backoff = Backoff::default();
         for millis in (0..5_000).step_by(100) {
-            assert!(backoff.gives_way(A, B, now + Duration::from_millis(millis), FAST));
+            assert!(backoff.gives_way(false, now + Duration::from_millis(millis), FAST));
         }
         assert_eq!(pause_of(&backoff, now, FAST), PAUSE);
     }

@@ -66,6 +66,8 @@ pub(super) struct Election {
     yields: Option<Instant>,
     /// Since when Raft has known of no leader, whatever was promised.
     unknown: Option<Instant>,
+    /// Until when it stands without waiting for its turn, because it has refused a candidate with fewer entries.
+    goes_first_until: Option<Instant>,
     pub(super) backoff: Backoff,
     /// Until when a new successor is left to the leader of its parent.
     pub(super) not_before: Option<Instant>,
@@ -101,6 +103,13 @@ impl Group {
         if !self.tend() {
             self.0.state.is_calm.store(false, Ordering::Release);
         }
+    }
+
+    /// This replica has refused a candidate that lacks entries. Under load one follower usually does, since a commit needs
+    /// only the other.
+    pub(super) fn stand_in_place_of_candidate(&self) {
+        lock(&self.0.state.election).goes_first_until = Some(Instant::now() + PRE_VOTE_TIMEOUT);
+        self.look();
     }
 
     /// Begins what is due. Says whether the group is calm.
@@ -175,7 +184,9 @@ impl Group {
         let awake = late.map_or(now, |at| at + LATE_PINGS * inner.options.ping_interval);
         let since = *election.leaderless.get_or_insert_with(|| now.max(quiet).max(awake));
         let save_time = inner.log.vote_save_time();
-        if !election.backoff.is_due(since + STEP * rank, now, save_time) {
+        let goes_first = election.goes_first_until.is_some_and(|until| now < until);
+        let turn = if goes_first { since } else { since + STEP * rank };
+        if !election.backoff.is_due(turn, now, save_time) {
             return false;
         }
         election.backoff.asks();

@@ -149,7 +149,10 @@ impl Group {
                 .state
                 .guard
                 .would_let_through(from.node, term, handed_over, |leader| self.holds(leader))
-            && (handed_over.is_some() || (!self.is_late_leader() && self.gives_way(from.node)));
+            && (handed_over.is_some() || (!self.is_late_leader() && self.gives_way(from.node, theirs > last)));
+        if theirs < last && handed_over.is_none() {
+            self.stand_in_place_of_candidate();
+        }
         Ok(proto::Voted {
             vote: Some(convert::vote_to_proto(&mine)),
             granted,
@@ -163,13 +166,15 @@ impl Group {
         inner.state.leading.load(Ordering::Acquire) != 0 && inner.peers.vitals.was_late(inner.options.lease)
     }
 
-    /// Whether that candidate is let go first, should this node want to be elected itself.
-    fn gives_way(&self, candidate: NodeId) -> bool {
+    /// Whether that candidate is let go first, should this node want to be elected itself. One that has more entries would
+    /// refuse this node. Among equals the lower id goes first.
+    fn gives_way(&self, candidate: NodeId, has_more_entries: bool) -> bool {
         let inner = &*self.0;
+        let goes_first = !has_more_entries && inner.node < candidate;
         let mut election = lock(&inner.state.election);
         election
             .backoff
-            .gives_way(candidate, inner.node, Instant::now(), inner.log.vote_save_time())
+            .gives_way(goes_first, Instant::now(), inner.log.vote_save_time())
     }
 
     /// The process before this one may have promised something that still holds.

@@ -52,6 +52,24 @@ async fn a_dead_leader_is_followed_within_its_lease_and_a_moment() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_failover_takes_as_long_whichever_follower_lacks_the_last_entry() {
+    let mut times = Vec::new();
+    for (behind, ahead) in [(2, 3), (3, 2)] {
+        let town = three().await;
+        let (_, group, term) = town.leader(SHARD).await;
+        sleep(Duration::from_secs(3)).await;
+        town.cut(1, behind);
+        group.propose(term, vec![put("a", 1)]).await.unwrap();
+        town.kill(1);
+        town.heal();
+        let died = Instant::now();
+        assert_eq!(town.leader(SHARD).await.0, ahead);
+        times.push(died.elapsed());
+    }
+    assert!(times[0].abs_diff(times[1]) < options().ping_interval, "{times:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_next_leader_knows_its_rows_long_before_its_election() {
     let town = three().await;
     let (leader, group, term) = town.leader(SHARD).await;
