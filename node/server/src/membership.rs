@@ -383,7 +383,6 @@ async fn follow(weak: WeakMember, peering: Peering) {
         let known = map.borrow_and_update().clone();
         if let Some(map) = &known {
             peering.set_failure_domains(failure_domains(peering.own().node, map));
-            peering.set_edges(map.members().filter(|(_, member)| member.roles.edge).count());
         }
         let (others, level, shards) = match known {
             Some(map) => (Some(map.members().count()), map.feature_level, map.shards_now()),

@@ -49,11 +49,6 @@ impl Peering {
         self.router.set_alone(alone);
     }
 
-    /// The cluster has so many edges, which share the credit for logins.
-    pub fn set_edges(&self, edges: usize) {
-        self.router.set_edges(edges);
-    }
-
     /// Which nodes may fail together.
     pub fn set_failure_domains(&self, domains: FailureDomains) {
         self.router.set_failure_domains(domains);

@@ -49,7 +49,7 @@ pub(super) struct Rules {
 /// See the module.
 #[derive(Debug)]
 pub(super) struct Gate {
-    pub(super) rules: Rules,
+    rules: Rules,
     /// `None` while the gate is open.
     window: Option<u32>,
     /// Whether connections were left waiting because the window was full.

@@ -33,7 +33,7 @@ const SAMPLE_COST: u32 = 1024;
 /// Logins between two samples.
 const SAMPLE_LOGINS: u32 = 8;
 
-/// Logins that may be on their way to a node from all edges together, however late its probes are. Each edge has at least one.
+/// Logins that may be on their way to a node, however late its probes are.
 const LOGINS_MIN: u32 = 16;
 
 /// Logins that may be on their way to a node before its probes have shown that it takes more.
@@ -59,7 +59,7 @@ impl Work {
         }
     }
 
-    fn rules(self, target: Duration, edges: u32) -> Rules {
+    fn rules(self, target: Duration) -> Rules {
         match self {
             Self::Turn => Rules {
                 aim: target,
@@ -73,7 +73,7 @@ impl Work {
                 aim: target / 2,
                 counts_edge: false,
                 turn: 1,
-                window_min: LOGINS_MIN.div_ceil(edges.max(1)),
+                window_min: LOGINS_MIN,
                 open_max: LOGINS_UNPROBED_MAX,
             },
         }
@@ -98,8 +98,6 @@ struct Gates {
     all: BTreeMap<(NodeId, Work), Gate>,
     /// The last number of a ticket or a probe.
     number: u64,
-    /// How many edges the cluster has.
-    edges: u32,
 }
 
 /// The place of a login in its queue. Dropping it gives the place up.
@@ -147,11 +145,6 @@ impl Credit {
         });
         took.into_iter().for_each(metrics::probed);
         self.changed.notify_one();
-    }
-
-    /// The cluster has so many edges.
-    pub(crate) fn share_among(&self, edges: u32) {
-        self.with(|gates| gates.edges = edges);
     }
 
     /// Tells how many wait, for metrics.
@@ -252,10 +245,8 @@ impl Edge {
         }
         Some(self.registry.credit.with(|gates| {
             gates.number += 1;
-            let rules = work.rules(target, gates.edges);
-            let gate = gates.all.entry((node, work)).and_modify(|gate| gate.rules = rules);
-            let gate = gate.or_insert_with(|| Gate::new(rules, is_far, Instant::now()));
-            with(gate, node, gates.number)
+            let new = || Gate::new(work.rules(target), is_far, Instant::now());
+            with(gates.all.entry((node, work)).or_insert_with(new), node, gates.number)
         }))
     }
 

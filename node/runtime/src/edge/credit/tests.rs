@@ -14,7 +14,7 @@ struct Stand {
 impl Stand {
     fn new(work: Work, is_far: bool) -> Self {
         let now = Instant::now();
-        let gate = Gate::new(work.rules(TARGET, 1), is_far, now);
+        let gate = Gate::new(work.rules(TARGET), is_far, now);
         Self { gate, now, number: 0 }
     }
 
@@ -248,17 +248,6 @@ fn a_shard_that_is_stuck_or_has_no_leader_does_not_block_the_others() {
     stand.wait(SHARDS[0], 20..21);
     let released = stand.release_if(|shard| shard == SHARDS[0]);
     assert_eq!(released, Vec::from_iter((116..200).chain([20])));
-}
-
-#[test]
-fn the_edges_of_a_cluster_share_the_logins_that_a_late_node_gets() {
-    for (edges, each) in [(0, 16), (1, 16), (4, 4), (9, 2), (100, 1)] {
-        let mut stand = Stand::new(Work::Login, false);
-        stand.gate.rules = Work::Login.rules(TARGET, edges);
-        stand.sample(2 * TARGET);
-        stand.wait(SHARDS[0], 0..100);
-        assert_eq!(stand.release().len(), each, "{edges} edges");
-    }
 }
 
 #[test]

@@ -152,13 +152,6 @@ impl Router {
         }
     }
 
-    /// The cluster has so many edges.
-    pub fn set_edges(&self, edges: usize) {
-        self.registry
-            .credit
-            .share_among(u32::try_from(edges).unwrap_or(u32::MAX));
-    }
-
     /// Which nodes may fail together.
     pub fn failure_domains(&self) -> Arc<FailureDomains> {
         Arc::clone(&lock(&self.failure_domains))
