@@ -12,6 +12,8 @@ const FAILOVER: u64 = 1_500;
 fn the_others_wait_only_for_the_election_when_a_computer_is_killed() {
     for layout in [Layout::Workers, Layout::Together] {
         play(layout, |plant| {
+            // Each retransmission in the election would take two fifths of the time that the lease leaves.
+            plant.world.network.lose_nothing();
             let killed = Vec::from_iter(
                 plant
                     .world

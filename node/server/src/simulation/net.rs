@@ -61,6 +61,8 @@ struct Streets {
     cut: BTreeSet<(HostId, HostId)>,
     /// How much longer it takes from the first to the second, milliseconds.
     slow: BTreeMap<(HostId, HostId), u64>,
+    /// Whether a packet is now and then lost, and sent again after 200 milliseconds.
+    is_lossy: bool,
 }
 
 struct Dialing {
@@ -115,6 +117,7 @@ impl Network {
             last_connection: 0,
             cut: BTreeSet::new(),
             slow: BTreeMap::new(),
+            is_lossy: true,
         })))
     }
 
@@ -158,6 +161,11 @@ impl Network {
         let mut streets = self.streets();
         streets.cut.clear();
         streets.slow.clear();
+    }
+
+    /// No packet is lost from now on.
+    pub(super) fn lose_nothing(&self) {
+        self.streets().is_lossy = false;
     }
 
     /// What arrives from `from` at `to` takes that many milliseconds longer.
@@ -204,7 +212,8 @@ impl Streets {
     /// When something that is sent now arrives.
     fn due(&mut self, from: HostId, to: HostId) -> u64 {
         let slow = self.slow.get(&(from, to)).copied().unwrap_or(0);
-        let lost = if self.random.u8(..) < 3 { 200 } else { 0 };
+        let is_lost = self.random.u8(..) < 3 && self.is_lossy;
+        let lost = if is_lost { 200 } else { 0 };
         self.now + self.random.u64(1..15) + slow + lost
     }
 
