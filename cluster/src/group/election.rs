@@ -105,8 +105,7 @@ impl Group {
         }
     }
 
-    /// This replica has refused a candidate that lacks entries. Under load one follower usually does, since a commit needs
-    /// only the other.
+    /// This replica has refused a candidate that lacks entries. One follower may, since a commit needs only the other.
     pub(super) fn stand_in_place_of_candidate(&self) {
         lock(&self.0.state.election).goes_first_until = Some(Instant::now() + PRE_VOTE_TIMEOUT);
         self.look();
