@@ -1,6 +1,7 @@
 //! The deliveries of one session at its edge: written, counted, acknowledged, released.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use super::inactive::Held;
 use heronry_broker_engine::lazy_box::{Idle, LazyBox};
@@ -35,6 +36,8 @@ struct InFlight {
     voided: Vec<u64>,
     /// The shard waits to hear what has come, also if it is on this node.
     is_awaited: bool,
+    /// Until then `<enable/>` may be on its way, so being written releases nothing.
+    enable_expected_until: Option<Duration>,
 }
 
 impl Idle for InFlight {
@@ -43,10 +46,12 @@ impl Idle for InFlight {
         untold_bytes: 0,
         voided: Vec::new(),
         is_awaited: false,
+        enable_expected_until: None,
     };
 
     fn is_idle(&self) -> bool {
-        self.queue.is_empty() && self.untold_bytes == 0 && self.voided.is_empty() && !self.is_awaited
+        let is_told = self.untold_bytes == 0 && self.voided.is_empty() && !self.is_awaited;
+        self.queue.is_empty() && is_told && self.enable_expected_until.is_none()
     }
 }
 
@@ -138,6 +143,33 @@ impl Outgoing {
         self.sent(delivery, u64::MAX);
     }
 
+    /// Written deliveries are kept until then, because the device may yet ask for acknowledgements.
+    pub(super) fn expect_enable(&mut self, until: Duration) {
+        self.in_flight.make_mut().enable_expected_until = Some(until);
+    }
+
+    /// Until when that is so.
+    pub(super) fn enable_expected_until(&self) -> Option<Duration> {
+        self.in_flight.enable_expected_until
+    }
+
+    /// The device does without acknowledgements, so what was written is released.
+    #[inline]
+    pub(super) fn expect_no_enable(&mut self) {
+        if self.in_flight.enable_expected_until.is_some() {
+            self.in_flight.make_mut().enable_expected_until = None;
+            self.release_written();
+        }
+    }
+
+    /// The device has asked for acknowledgements. Only its first one releases what was written so far.
+    pub(super) fn keep_written(&mut self) {
+        if let Some(in_flight) = self.in_flight.get_mut() {
+            in_flight.enable_expected_until = None;
+            in_flight.queue.iter_mut().for_each(|item| item.end = u64::MAX);
+        }
+    }
+
     /// XEP-0198: the device counts from here.
     pub(super) fn count_from_here(&mut self) {
         self.counters = Some(Counters {
@@ -158,6 +190,7 @@ impl Outgoing {
     fn release_written(&mut self) {
         let written = self.written;
         while let Some(in_flight) = self.in_flight.get_mut()
+            && in_flight.enable_expected_until.is_none()
             && let Some(item) = in_flight
                 .queue
                 .pop_front_if(|item| !item.counted && item.end <= written)
@@ -425,6 +458,23 @@ mod tests {
         assert_eq!((outgoing.released(), outgoing.asks()), (0, true));
         outgoing.acknowledge(Counter::ZERO).unwrap();
         assert_eq!((outgoing.released(), outgoing.asks()), (1, false));
+    }
+
+    #[test]
+    fn what_is_written_before_an_expected_enable_is_released_only_if_none_comes() {
+        for enables in [false, true] {
+            let mut outgoing = Outgoing::after(0, None);
+            outgoing.expect_enable(Duration::from_secs(1));
+            comes(&mut outgoing, iq(1), false);
+            outgoing.written(100);
+            assert_eq!(outgoing.released(), 0);
+            if enables {
+                outgoing.keep_written();
+            }
+            outgoing.expect_no_enable();
+            outgoing.written(101);
+            assert_eq!(outgoing.released(), u64::from(!enables));
+        }
     }
 
     #[test]

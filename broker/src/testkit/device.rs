@@ -56,7 +56,7 @@ pub struct Log {
     pub(super) received: Vec<Received>,
     /// Ids for which an answer came: a result, or an error.
     pub(super) answered: Vec<(String, bool)>,
-    /// The sockets that it lost by a fault before `<enabled/>`, each with what its edge wrote there afterwards.
+    /// The sockets without XEP-0198 that it lost by a fault, each with what its edge wrote there afterwards.
     unread: Vec<(u32, Vec<u8>)>,
     /// Sessions that were resumed.
     pub resumed: u32,
@@ -69,14 +69,11 @@ pub struct Log {
 }
 
 impl Log {
-    /// Whether a lost socket has taken this message before `<enabled/>`. Without XEP-0198 that counts as its delivery
+    /// Whether a lost socket has taken this message. Without XEP-0198 that counts as its delivery
     /// (`docs/promises/acknowledged.md`).
     pub(super) fn was_written_in_vain(&self, id: &str) -> bool {
-        self.unread.iter().any(|(_, bytes)| {
-            let text = String::from_utf8_lossy(bytes);
-            let uncounted = text.split("<enabled").next().unwrap_or_default();
-            uncounted.contains(&format!(" id='{id}'"))
-        })
+        let mut texts = self.unread.iter().map(|(_, bytes)| String::from_utf8_lossy(bytes));
+        texts.any(|text| text.contains(&format!(" id='{id}'")))
     }
 
     /// How many messages have come.
@@ -379,8 +376,9 @@ impl Device {
 
     /// Its socket is gone by a fault, and its edge may go on writing there.
     pub(super) fn lose_socket(&mut self) {
-        let is_uncounted = self.management.is_none();
-        self.log.unread.extend(is_uncounted.then(|| (self.socket, Vec::new())));
+        self.log
+            .unread
+            .extend((!self.manages).then(|| (self.socket, Vec::new())));
         self.cut();
     }
 

@@ -20,6 +20,9 @@ impl Bound {
         if asked.is_some_and(|(_, since)| io.elapsed.saturating_sub(since) >= timeout) {
             self.answer_request(true, io);
         }
+        if self.outgoing.enable_expected_until().is_some_and(|at| at <= io.elapsed) {
+            self.outgoing.expect_no_enable();
+        }
         if self.outgoing.has_news() {
             self.tell(conn, io);
         }
@@ -113,6 +116,7 @@ impl Bound {
         let deadlines = [
             asked.map(|(_, since)| since + limits.acknowledge_timeout),
             self.orphaned_at(limits),
+            self.outgoing.enable_expected_until(),
             self.expiry.deadline(),
             self.repeats.as_ref().map(|repeats| repeats.stale_at()),
             self.silence.deadline(limits).filter(|_| !self.is_mute()),

@@ -1,11 +1,16 @@
 //! Stream management (XEP-0198) of a bound connection: enabling it, and acknowledging the device's stanzas.
 
+use std::time::Duration;
+
 use super::Bound;
 use crate::{Config, End, Io};
 use heronry_broker_engine::link::{Conn, Managed, ToShard};
 use heronry_xmpp::stanza::Condition;
 use heronry_xmpp::stream::StreamError;
 use heronry_xmpp::xep::sm::{self, Counter, Nonza};
+
+/// How long after binding a silent device may still send `<enable/>`, which XEP-0198 §3 allows no earlier.
+pub(super) const ENABLE_WAIT: Duration = Duration::from_secs(3);
 
 impl Bound {
     pub(super) fn nonza(&mut self, conn: Conn, nonza: Nonza, io: &mut Io<'_>) -> Result<(), End> {
@@ -19,6 +24,7 @@ impl Bound {
             Nonza::Enable(_) if self.is_mute() => {}
             Nonza::Enable(enable) => {
                 self.pending.make_mut().enabling = Some(enable);
+                self.outgoing.keep_written();
                 self.enable(conn, io);
             }
             Nonza::Resume(_) => self.write_nonza(&Nonza::Failed(Condition::UnexpectedRequest.into()), io),

@@ -71,6 +71,9 @@ impl Bound {
         let resumable_for = binding.managed.as_ref().map_or(0, management::resumable_for);
         let mut outgoing = Outgoing::after(binding.released, acknowledged);
         outgoing.written(io.taken);
+        if binding.managed.is_none() && binding.full.local().is_some() {
+            outgoing.expect_enable(io.elapsed + management::ENABLE_WAIT);
+        }
         Self {
             session: binding.session,
             full: binding.full,
@@ -130,7 +133,10 @@ impl Bound {
     pub(super) fn frame(&mut self, conn: Conn, config: &Config, frame: Frame, io: &mut Io<'_>) -> Result<(), End> {
         let bytes = match frame {
             Frame::Element(bytes) => bytes,
-            Frame::Close => return Err(End::Closed),
+            Frame::Close => {
+                self.outgoing.expect_no_enable();
+                return Err(End::Closed);
+            }
             Frame::Open(_) => return Err(StreamError::invalid_xml().into()),
         };
         if self.is_component() {
@@ -211,6 +217,7 @@ impl Bound {
             // RFC 6120 §8.1.5.
             stanza.lang.clone_from(&self.lang);
         }
+        self.outgoing.expect_no_enable();
         let stanza = Arc::new(stanza);
         match stanza.kind {
             // A refused presence changes nothing, also when the next leader hears of this session.

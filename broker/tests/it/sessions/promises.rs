@@ -223,7 +223,7 @@ fn a_node_with_edge_and_core_dies_at_every_step() {
 fn a_socket_is_lost_at_every_step() {
     let faults = [Fault::Socket { device: 0 }, Fault::Socket { device: 1 }];
     for topology in [Topology::Apart, Topology::Together, Topology::Alone] {
-        at_every_step(topology, 6, Leniency::default(), &faults);
+        at_every_step(topology, 6, BEFORE_ENABLED, &faults);
     }
 }
 
