@@ -93,9 +93,11 @@ fn a_machine_dies_at_every_step_of_logins_with_one_request() {
     at_every_step(balcony_at_once, Topology::Together, 4, dies);
 }
 
+/// With the later seed, a chat state finds no available resource, and its repeat finds one.
 #[test]
 fn a_machine_dies_at_every_step_of_an_inactive_device() {
     at_every_step(looking_away, Topology::Machines, 5, dies);
+    at_every_step(looking_away, Topology::Together, 707, dies);
 }
 
 /// A bound session gets stanzas (RFC 6120 §7.1). XEP-0198 counts them only from `<enabled/>` on (§4), and without its id the
@@ -142,10 +144,11 @@ fn the_edge_of_a_machine_dies_a_moment_before_its_core() {
     });
 }
 
-/// With the later seeds, the next round repeats a resumption of which the holder has a copy.
+/// With 12 and 23, the next round repeats a resumption of which the holder has a copy. With 123, an edge dies with a message
+/// that it has written before `<enable/>` came.
 #[test]
 fn a_shard_starts_over_and_its_machine_dies_at_every_step() {
-    for seed in [7, 12, 23] {
+    for seed in [7, 12, 23, 123] {
         at_every_step(balcony, Topology::Together, seed, |world, machine, draw| {
             let shard = world.shard_of(&world.devices[machine].account);
             world.fault(Fault::Commit { shard });

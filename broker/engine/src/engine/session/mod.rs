@@ -332,6 +332,16 @@ impl Session {
         self.was_given(origin) || self.outbound.origins().any(|under_way| under_way == origin)
     }
 
+    /// Whether a later frame of that sender was delivered recently or is in flight.
+    pub(crate) fn has_had_later(&self, sender: SessionId, earlier: u64) -> bool {
+        let is_later =
+            |origin| matches!(origin, Origin::Frame { session, frame } if session == sender && frame > earlier);
+        self.given
+            .as_ref()
+            .is_some_and(|given| given.has_later(sender, earlier))
+            || self.outbound.origins().any(is_later)
+    }
+
     /// Whether the shard drops a stanza as a repeat, and does not leave that to the edge. An edge may die before it has
     /// said what it dropped, and a resumption would then count stanzas that the device never got (XEP-0198 §5).
     #[inline]

@@ -105,6 +105,12 @@ impl Repeats {
         self.now.contains(origin) || self.before.as_ref().is_some_and(|before| before.contains(origin))
     }
 
+    /// Whether a later frame of that sender has come.
+    pub(crate) fn has_later(&self, sender: SessionId, frame: u64) -> bool {
+        let has_later = |period: &Period| period.sender(sender).is_ok_and(|at| period.senders[at].1.last > frame);
+        has_later(&self.now) || self.before.as_deref().is_some_and(has_later)
+    }
+
     /// Removes a stanza from the record.
     pub(crate) fn retract(&mut self, origin: Origin) {
         self.now.retract(origin);

@@ -63,6 +63,12 @@ impl Engine {
         self.noted_replies(&executed_key(entity, session), frame, io)
     }
 
+    /// Whether an account has noted a later frame of the same session.
+    pub(super) fn has_executed_after(&self, account: &BareJid, forward: &Forward, io: &Io<'_>) -> bool {
+        let row = self.executed_row(&executed_key(account, forward.session), io);
+        row.is_some_and(|row| row.frames.iter().any(|executed| executed.frame > forward.frame))
+    }
+
     /// This shard's replies to its part of a request that changes several shards, if the request is a repeat and the
     /// part was done.
     pub fn executed_part(&self, request: &Forward, io: &Io<'_>) -> Option<Vec<Arc<Stanza>>> {

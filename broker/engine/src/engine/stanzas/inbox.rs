@@ -125,6 +125,20 @@ impl<H: Hooks> Router<'_, H> {
         }
     }
 
+    /// Whether a recipient has had a later stanza of the sender. A chat state that found nobody at first must not follow that.
+    fn is_outdated(
+        &self,
+        account: &BareJid,
+        forward: &Forward,
+        disposition: &Disposition<SessionIndex>,
+        io: &Io<'_>,
+    ) -> bool {
+        let has_later = |index: &SessionIndex| {
+            (self.engine.sessions).is(*index, |session| session.has_had_later(forward.session, forward.frame))
+        };
+        matches!(disposition, Disposition::Deliver(indexes) if indexes.iter().any(has_later) || self.engine.has_executed_after(account, forward, io))
+    }
+
     fn message(
         &mut self,
         transaction: &mut Transaction,
@@ -138,6 +152,9 @@ impl<H: Hooks> Router<'_, H> {
         let stanza = &forward.stanza;
         let account = to.to_bare();
         let disposition = self.engine.destination(kind, to, stanza, io);
+        if forward.repeat && chat_state::is_all(stanza) && self.is_outdated(&account, forward, &disposition, io) {
+            return transaction.answer(receipt, Vec::new());
+        }
         // A session may have a repeated message already. One that was stored has been recognized by its note.
         if (!forward.repeat || matches!(disposition, Disposition::Store))
             && let Some(full) = self.refusal_to_receive(&account, &disposition, stanza, io)
