@@ -54,7 +54,10 @@ impl MqttService<'_> {
             (Action::Acknowledged(complete), _) => self.deliveries_complete(&name, &complete, io),
             (Action::Settled(receipts), _) => self.records_answered(&name, &receipts, false, io),
             (Action::Holding(receipts), _) => self.records_answered(&name, &receipts, true, io),
-            (Action::Checked(()), _) => self.end_check(&name, false),
+            (Action::Checked(()), _) => {
+                self.end_check(&name, false);
+                self.connection_lasts(&name, io);
+            }
             (Action::Flushed(()), _) => self.retained_flushed(&name, io),
             (action, Some(client)) => {
                 // A client may send these before it has read its CONNACK.

@@ -1,6 +1,6 @@
 //! Order: of one client's messages across topics, of its will among them, and of retained values among live ones.
 
-use super::faults::{leader_fails, take_steps};
+use super::faults::{leader_fails, node_dies, take_steps};
 use super::*;
 use heronry_broker::testkit::{Fault, Seed};
 
@@ -109,6 +109,27 @@ fn nothing_passes_a_message_that_times_out_after_its_client_has_left() {
         world.leave_silently(publisher);
         world.sleep(11);
         world.go_on();
+        world.reconnect(publisher);
+        assert_eq!(numbers(&world.got(subscriber)), [1, 2], "QoS {qos}");
+    }
+}
+
+#[test]
+fn nothing_passes_a_message_whose_refusal_dies_with_its_edge() {
+    for qos in [1, 2] {
+        let mut world = world();
+        let (far, here, there) = world.near_and_far();
+        let subscriber = world.subscriber("ann/sub", "#", 2);
+        let publisher = world.client_with("ann/c", lasting(100));
+        world.stall(Stall::Shard(far));
+        world.send_publish(publisher, message(&there, "1", qos));
+        world.publish(publisher, message(&here, "2", qos));
+        world.sleep(9);
+        world.stall(Stall::Edge(world.clients[publisher].edge.unwrap()));
+        world.sleep(2);
+        node_dies(&mut world, &mut Seed::new(1), 1);
+        world.go_on();
+        world.drain();
         world.reconnect(publisher);
         assert_eq!(numbers(&world.got(subscriber)), [1, 2], "QoS {qos}");
     }

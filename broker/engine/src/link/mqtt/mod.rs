@@ -317,8 +317,8 @@ pub enum Notice {
     /// meanwhile.
     #[prost(message, tag = "7")]
     InUse(()),
-    /// Another connection wants the session: answer [`Action::Checked`], or [`Action::Disconnect`] if that is what the
-    /// socket holds. Not below feature level 10.
+    /// Another connection wants the session, or a publish has timed out: answer [`Action::Checked`], or
+    /// [`Action::Disconnect`] if that is what the socket holds. Not below feature level 10.
     #[prost(message, tag = "8")]
     Check(()),
     /// Answers a [`Connect`]: the session belongs into this shard. The edge sends it there, as all that follows. Not

@@ -2,6 +2,7 @@
 //! answered in order (§4.6).
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use super::turns::Turns;
 use crate::session::subscribing::Granted;
@@ -24,6 +25,8 @@ pub(super) struct Frames {
     pub(super) turns: Turns,
     /// The refusal that ends the connection. No later publish is taken.
     pub(super) refusal: Option<Reason>,
+    /// A publish has timed out. Until then, later ones wait for the edge's word that the connection lasts.
+    pub(super) checked_until: Option<Duration>,
 }
 
 /// A frame that has not begun.

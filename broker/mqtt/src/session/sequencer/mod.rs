@@ -22,7 +22,7 @@ mod sending;
 mod shadows;
 mod turns;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use hashbrown::HashMap;
 
@@ -49,6 +49,8 @@ pub(crate) struct Sequencer {
     calls: calls::Calls,
     /// The clients whose first publish waits for room in the outbox for a shard.
     strained: BTreeMap<ShardId, VecDeque<String>>,
+    /// The clients whose first publish waits for their edge to answer a check.
+    checked: BTreeSet<String>,
     /// By the client whose publishes they wait for. The pages that other shards have open bound them.
     flushes: BTreeMap<String, Vec<flushing::Flush>>,
     /// Whether this leader has sent the flushes of its term.

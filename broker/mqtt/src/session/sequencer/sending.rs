@@ -12,8 +12,9 @@ use crate::session::{Client, FrameRef, transaction_of};
 use crate::{MqttService, Task};
 use heronry_broker_engine::devices::Incident;
 use heronry_broker_engine::engine::{Engine, Io, RefusalReason, Transaction};
-use heronry_broker_engine::link::mqtt::FRAMES_MAX;
+use heronry_broker_engine::levels;
 use heronry_broker_engine::link::mqtt::peer::{EffectBody, Publish, Routing};
+use heronry_broker_engine::link::mqtt::{FRAMES_MAX, Notice};
 use heronry_broker_pubsub::topic::recording;
 use heronry_broker_pubsub::{Pubsub, PubsubService};
 use heronry_mqtt::Reason;
@@ -24,6 +25,7 @@ impl MqttService<'_> {
         let Sequencer {
             frames,
             strained,
+            checked,
             flushes,
             ..
         } = &mut self.mqtt.sequencer;
@@ -41,6 +43,11 @@ impl MqttService<'_> {
         while turning.frames.turns.is_due()
             && let Some(mut turn) = turning.frames.turns.open.pop_front()
         {
+            if turning.awaits_check(&turn, io) {
+                checked.insert(name.to_owned());
+                turning.put_back(turn);
+                break;
+            }
             match turn.strained_by(turning.engine, io.elapsed) {
                 Some(shard) if io.elapsed < turn.since + timeout || turning.engine.makes_progress(shard) => {
                     strained.entry(shard).or_default().push_back(name.to_owned());
@@ -97,14 +104,24 @@ impl MqttService<'_> {
         }
     }
 
+    /// Goes on with the turns of a client whose connection has outlasted a time-out.
+    pub(in crate::session) fn connection_lasts(&mut self, name: &str, io: &mut Io<'_>) {
+        if let Some(frames) = self.mqtt.sequencer.frames.get_mut(name) {
+            frames.checked_until = None;
+        }
+        if self.mqtt.sequencer.checked.remove(name) {
+            self.try_again(name, io);
+        }
+    }
+
     /// Refuses publishes that have waited too long for an outbox, and frees the memory that a burst has taken.
     pub(crate) fn tick_sequencer(&mut self, io: &mut Io<'_>) {
         let frames = &mut self.mqtt.sequencer.frames;
         frames.shrink_to(4 * frames.len());
-        for name in std::mem::take(&mut self.mqtt.sequencer.strained)
+        let strained = std::mem::take(&mut self.mqtt.sequencer.strained)
             .into_values()
-            .flatten()
-        {
+            .flatten();
+        for name in strained.chain(std::mem::take(&mut self.mqtt.sequencer.checked)) {
             self.try_again(&name, io);
         }
     }
@@ -124,6 +141,31 @@ impl Turning<'_> {
         self.frames.turns.is_held = true;
     }
 
+    /// A client that does not hear of a time-out repeats the message, and no later one may pass that. So those are refused if
+    /// it has left, and wait if its edge may have died.
+    fn timed_out(&mut self, io: &Io<'_>) {
+        let has_later = !(self.frames.turns.is_empty() && self.frames.waiting.is_empty());
+        if self.frames.disconnect().is_some() {
+            self.frames.refusal = Some(Reason::UNSPECIFIED_ERROR);
+        } else if has_later && self.frames.checked_until.is_none() && self.engine.feature_level() >= levels::MQTT_CHECK
+        {
+            self.frames.checked_until = Some(io.elapsed + self.engine.forward_timeout());
+            self.engine.defer(self.client.notice(Notice::Check(())));
+        }
+    }
+
+    /// Whether a turn has to wait for the check after a time-out.
+    fn awaits_check(&mut self, turn: &Turn, io: &Io<'_>) -> bool {
+        if self.frames.checked_until.is_none() {
+            return false;
+        }
+        if self.frames.disconnect().is_some() {
+            self.frames.refusal = Some(Reason::UNSPECIFIED_ERROR);
+        }
+        (self.frames.checked_until).take_if(|until| *until <= io.elapsed || self.frames.refusal.is_some());
+        self.frames.checked_until.is_some() && matches!(turn.answer, Some(Ok(_)))
+    }
+
     /// Sends a message on, or refuses it. Its frame is done when that is committed.
     fn take(&mut self, mut turn: Turn, io: &mut Io<'_>) {
         let (frame, is_volatile) = (turn.publish.frame, turn.publish.message.is_volatile());
@@ -133,10 +175,10 @@ impl Turning<'_> {
         let answer = turn.answer.take().unwrap_or(Err(Reason::UNSPECIFIED_ERROR));
         let answer = self.frames.refusal.map_or(answer, Err);
         let reason = answer.as_ref().err().copied().unwrap_or(Reason::SUCCESS);
-        // A client that has left does not hear of a time-out, and repeats the message. No later one may pass that.
-        let is_repeated = || !is_volatile && self.client.is_persistent && self.frames.disconnect().is_some();
-        if reason.is_error() && (turn.is_strict || (reason == Reason::UNSPECIFIED_ERROR && is_repeated())) {
+        if reason.is_error() && turn.is_strict {
             self.frames.refusal = Some(reason);
+        } else if reason == Reason::UNSPECIFIED_ERROR && !is_volatile && self.client.is_persistent {
+            self.timed_out(io);
         }
         let turns = &mut self.frames.turns;
         turns.kept -= usize::from(!is_volatile || turn.is_recorded);
