@@ -46,7 +46,7 @@ pub use crate::services::place::place_of;
 pub use heronry_broker_engine::engine::{
     AccessLists, Account, AccountFacts, Act, Administer, Administered, Audit, BatchNo, BusyEntity, Config, Conflict,
     Creators, Event, Existing, FEATURE_LEVEL, Findings, HOPS_MAX, HeldToken, INSPECTION_LEVEL, Imported,
-    ImportedAccount, Inspect, Inspection, Io, IqFromStrangers, Lane, Limits, Listed, Loss, Migration,
+    ImportedAccount, Inspect, Inspection, Io, IqFromStrangers, Lane, Limits, Listed, Loss, Lull, Migration,
     OPERATOR_RESOURCE, Output, Phase, RefusalReason, Relief, Restore, SUCCESSION_LEVEL, Scan, SessionInfo, ShardMap,
     Stats, Stop, SubscribersOf, Subscription, TraceStep, Will, accounts_beginning, accounts_of,
 };

@@ -156,6 +156,7 @@ impl Config {
             node: NodeId::default(),
             alone: true,
             recovery_slice: shard::Config::RECOVERY_SLICE,
+            lull: shard::Config::LULL,
             feature_level: shard::FEATURE_LEVEL,
             limits: self.limits.shard_limits(),
             conflict: self.auth.resource_conflict,

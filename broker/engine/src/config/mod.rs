@@ -119,6 +119,8 @@ pub struct Config {
     pub alone: bool,
     /// The sessions or messages of one slice of recovery, at least 1: [`Self::RECOVERY_SLICE`] except in tests.
     pub recovery_slice: usize,
+    /// For how long sweeps and the pass of a takeover pause after a failover: [`Self::LULL`] except in tests.
+    pub lull: std::time::Duration,
     /// Whether logins are refused until a backup has been restored.
     pub awaits_restore: bool,
     /// The cluster's feature level as the shard starts.
@@ -173,6 +175,9 @@ impl Config {
     /// The usual [`recovery_slice`](Self::recovery_slice).
     pub const RECOVERY_SLICE: usize = 1024;
 
+    /// For how long the messages that have waited for a failover go before logins and background work.
+    pub const LULL: std::time::Duration = std::time::Duration::from_millis(500);
+
     /// The default settings of a lone node that serves `domain` from `shards` shards.
     pub fn alone(domain: &str, shards: u16) -> Self {
         Self {
@@ -195,6 +200,7 @@ impl Config {
             node: NodeId::default(),
             alone: true,
             recovery_slice: Self::RECOVERY_SLICE,
+            lull: std::time::Duration::ZERO,
             awaits_restore: false,
             feature_level: crate::levels::HIGHEST,
             limits: Limits::default(),

@@ -107,7 +107,7 @@ pub use operations::refusals::RefusalReason;
 pub use operations::restore::NotRestored;
 pub use operations::restore::{Phase, Restore};
 pub use operations::scans::Scan;
-pub use overload::Relief;
+pub use overload::{Lull, Relief};
 pub use stanzas::operator::OPERATOR_RESOURCE;
 pub use trace::TraceStep;
 

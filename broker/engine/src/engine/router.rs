@@ -271,6 +271,7 @@ impl<H: Hooks> Router<'_, H> {
         }
         self.engine.peers.leads(peer);
         self.engine.overload.peer_leads(io.elapsed);
+        self.engine.overload.begin_lull(io.elapsed, self.engine.config.lull);
         if self.engine.is_leading() {
             self.send_again(peer, io);
             self.clients().peer_leads(peer);
@@ -431,6 +432,7 @@ impl<H: Hooks> Router<'_, H> {
             true => self.engine.tick_copies(io),
             false => self.engine.held_copies.tick(io),
         }
+        self.engine.overload.tick_lull(io.elapsed);
         match &mut self.engine.role {
             Role::Following | Role::Loading | Role::Sealed => {}
             Role::CatchingUp => self.tick_edges(io),

@@ -181,6 +181,24 @@ fn an_edge_that_dies_while_the_shard_takes_over_loses_what_it_has_attached() {
 }
 
 #[test]
+fn the_sweep_of_a_dead_edge_pauses_in_the_lull_after_a_failover() {
+    let mut crowd = Crowd::of(Config {
+        lull: Config::LULL,
+        ..Config::alone("example.org", 1)
+    });
+    let version = crowd.account("fleet");
+    crowd.connect(0, 0, version);
+    crowd.pass(12, Duration::from_millis(250));
+    let connected = crowd.counts();
+    crowd.step(|shard, io| shard.peer_leads(OTHER, TERM, io));
+    crowd.step(|shard, io| shard.edge_died(EDGE, io));
+    crowd.pass(1, Duration::from_millis(250));
+    assert_eq!(crowd.counts(), connected);
+    crowd.pass(1, Duration::from_millis(250));
+    assert_ne!(crowd.counts(), connected);
+}
+
+#[test]
 fn a_new_leader_starts_the_backlogs_of_its_sessions_in_slices() {
     let mut crowd = Crowd::new(true);
     for conn in 0..CROWD {

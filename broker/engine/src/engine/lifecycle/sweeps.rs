@@ -62,9 +62,9 @@ impl Engine {
         });
     }
 
-    /// Asks for the next slice of a sweep, unless the endings of the last one wait for a commit.
+    /// Asks for the next slice of a sweep, unless the endings of the last one wait for a commit. After a lull the tick asks.
     pub(super) fn sweep_later(&mut self, io: &mut Io<'_>) {
-        if !self.sweeps.is_empty() && !self.endings.is_full() {
+        if !self.sweeps.is_empty() && !self.endings.is_full() && !self.overload.is_in_lull {
             self.recover_later(io);
         }
     }
@@ -80,7 +80,7 @@ impl Engine {
 impl<H: Hooks> Router<'_, H> {
     /// Continues the oldest sweep.
     pub(crate) fn sweep_slice(&mut self, io: &mut Io<'_>) {
-        let Some(mut sweep) = self.engine.sweeps.pop_front() else {
+        let Some(mut sweep) = self.engine.sweeps.pop_front_if(|_| !self.engine.overload.is_in_lull) else {
             return;
         };
         let slice = self.engine.overload.pace.slice(self.engine.config.recovery_slice);

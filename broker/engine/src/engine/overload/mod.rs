@@ -19,6 +19,7 @@ use heronry_xmpp::xep::pubsub;
 use pace::Pace;
 use relief::Offered;
 
+pub use pace::Lull;
 pub use relief::Relief;
 
 /// The fewest uncommitted batches that count as a queue: four times what one stream can have in flight. With fewer,
@@ -47,6 +48,9 @@ pub(super) struct Overload {
     probed_at: Duration,
     baseline: Baseline,
     pub(super) pace: Pace,
+    lull: Lull,
+    /// Whether a lull has begun, and had not ended at the last tick.
+    pub(super) is_in_lull: bool,
     grace_until: Duration,
     /// When a stanza was refused last, or shedding began.
     refused_at: Duration,
@@ -85,8 +89,22 @@ impl Overload {
     pub(super) fn peer_leads(&mut self, now: Duration) {
         self.tick(now);
         if !self.is_shedding {
-            *self = Self::after_failover(now);
+            *self = Self {
+                lull: self.lull,
+                ..Self::after_failover(now)
+            };
         }
+    }
+
+    /// Has sweeps and the pass of a takeover pause for so long.
+    pub(super) fn begin_lull(&mut self, now: Duration, length: Duration) {
+        self.lull.begin(now, length);
+        self.tick_lull(now);
+    }
+
+    /// Ends a lull whose time is over.
+    pub(super) fn tick_lull(&mut self, now: Duration) {
+        self.is_in_lull = !self.lull.left(now).is_zero();
     }
 
     /// A batch has been evaluated; with it, `depth` are uncommitted.

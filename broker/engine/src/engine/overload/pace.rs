@@ -38,6 +38,27 @@ impl Pace {
     }
 }
 
+/// A lull begins no sooner than so many of its lengths after the last one, so that a series of failovers stops no job.
+const LULLS_APART: u32 = 4;
+
+/// The time after a failover in which jobs pause, because the messages that have waited need all processors.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Lull(Option<Duration>);
+
+impl Lull {
+    /// Begins one of that length, unless the last one is too recent.
+    pub fn begin(&mut self, now: Duration, length: Duration) {
+        if self.0.is_none_or(|end| now >= end + length * LULLS_APART) {
+            self.0 = Some(now + length);
+        }
+    }
+
+    /// How long it will last.
+    pub fn left(self, now: Duration) -> Duration {
+        self.0.unwrap_or_default().saturating_sub(now)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -52,6 +73,16 @@ mod tests {
             pace.slice(512)
         });
         assert_eq!(slices, [512, 512, 128, 128, 32, 64, 128, 256, 512, 512]);
+    }
+
+    #[test]
+    fn failovers_in_a_row_leave_four_fifths_of_the_time_to_jobs() {
+        let mut lull = Lull::default();
+        let paused = (0..1000).filter(|now| {
+            lull.begin(*now * MS, 10 * MS);
+            !lull.left(*now * MS).is_zero()
+        });
+        assert_eq!(paused.count(), 200);
     }
 
     #[test]

@@ -71,6 +71,7 @@ impl<H: Hooks> Router<'_, H> {
         let is_done = self.load_slice(&mut loading, io).inspect_err(|_| self.forget(io))?;
         if is_done && !self.engine.is_following() {
             self.engine.overload = Overload::after_failover(io.elapsed);
+            self.engine.overload.begin_lull(io.elapsed, self.engine.config.lull);
             self.begin_takeover(io);
         } else {
             if !is_done {

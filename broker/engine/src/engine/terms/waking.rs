@@ -369,6 +369,7 @@ impl Engine {
         !self.edges.lazy.xmpp
             || (takeover.has_ticked
                 && takeover.accounts.len() < self.overload.pace.slice(WAITING_MAX)
+                && !self.overload.is_in_lull
                 && !self.is_pass_held)
     }
 

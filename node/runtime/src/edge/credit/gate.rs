@@ -56,6 +56,8 @@ pub(super) struct Gate {
     is_full: bool,
     /// When the window was made smaller last.
     cut_at: Instant,
+    /// Until then nobody gets a turn.
+    paused_until: Instant,
     /// The average cost of a turn.
     turn: u32,
     served: u32,
@@ -140,6 +142,7 @@ impl Gate {
             window: None,
             is_full: false,
             cut_at: now,
+            paused_until: now,
             turn: rules.turn,
             served: BURST << FRACTION,
             lines: BTreeMap::new(),
@@ -173,6 +176,14 @@ impl Gate {
         self.close_if_behind(now);
     }
 
+    /// Closes the gate, and gives no turns for so long.
+    pub(super) fn pause(&mut self, time: Duration, now: Instant) {
+        if !time.is_zero() {
+            self.window.get_or_insert(self.rules.open_max);
+            (self.paused_until, self.cut_at) = (now + time, now);
+        }
+    }
+
     /// A connection waits at the closed gate. Lower tickets go first.
     pub(super) fn wait(&mut self, shard: ShardId, ticket: u64, conn: Conn) {
         self.lines.entry(shard).or_default().waiting.insert(ticket, conn);
@@ -198,7 +209,9 @@ impl Gate {
     pub(super) fn release(&mut self, now: Instant, leads: impl Fn(ShardId) -> bool, conns: &mut Vec<Conn>) {
         self.forget(now, leads, conns);
         self.close_if_behind(now);
-        let Some(window) = self.window else { return };
+        let Some(window) = self.window.filter(|_| now >= self.paused_until) else {
+            return;
+        };
         if self.lines.is_empty() && now >= self.cut_at + LOST {
             self.window = None;
         }

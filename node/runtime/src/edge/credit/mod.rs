@@ -18,6 +18,7 @@ use futures::future::BoxFuture;
 use heronry_broker::{
     levels,
     link::{Conn, NodeId, ShardId},
+    shard::{Config, Lull},
 };
 use tokio::{sync::Notify, time::Instant};
 
@@ -98,6 +99,8 @@ struct Gates {
     all: BTreeMap<(NodeId, Work), Gate>,
     /// The last number of a ticket or a probe.
     number: u64,
+    /// The pause of logins after a failover, and the time from which it counts.
+    lull: Option<(Lull, Instant)>,
 }
 
 /// The place of a login in its queue. Dropping it gives the place up.
@@ -145,6 +148,14 @@ impl Credit {
         });
         took.into_iter().for_each(metrics::probed);
         self.changed.notify_one();
+    }
+
+    /// A shard has lost its leader, and has a new one. The messages that have waited go before logins.
+    pub(super) fn fails_over(&self) {
+        self.with(|gates| {
+            let (lull, since) = gates.lull.get_or_insert_with(|| (Lull::default(), Instant::now()));
+            lull.begin(since.elapsed(), Config::LULL);
+        });
     }
 
     /// Tells how many wait, for metrics.
@@ -246,7 +257,11 @@ impl Edge {
         Some(self.registry.credit.with(|gates| {
             gates.number += 1;
             let new = || Gate::new(work.rules(target), is_far, Instant::now());
-            with(gates.all.entry((node, work)).or_insert_with(new), node, gates.number)
+            let gate = gates.all.entry((node, work)).or_insert_with(new);
+            if let Some((lull, since)) = gates.lull.filter(|_| work == Work::Login) {
+                gate.pause(lull.left(since.elapsed()), Instant::now());
+            }
+            with(gate, node, gates.number)
         }))
     }
 

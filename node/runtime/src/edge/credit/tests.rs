@@ -258,3 +258,17 @@ fn a_login_that_has_left_takes_no_turn() {
     stand.wait(SHARDS[0], 1..100);
     assert_eq!(stand.release(), Vec::from_iter(1..17));
 }
+
+#[test]
+fn logins_wait_until_a_pause_is_over_and_then_the_gate_opens() {
+    let mut stand = Stand::new(Work::Login, false);
+    stand.gate.pause(500 * MS, stand.now);
+    assert!(stand.gate.is_closed());
+    stand.wait(SHARDS[0], 0..3);
+    stand.now += 499 * MS;
+    assert!(stand.release().is_empty());
+    stand.now += MS;
+    assert_eq!(stand.release(), [0, 1, 2]);
+    stand.answer(MS, &SHARDS);
+    assert!(!stand.gate.is_closed());
+}

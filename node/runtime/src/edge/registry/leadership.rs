@@ -19,6 +19,7 @@ impl ConnectionRegistry {
     pub(crate) fn lead(self: &Arc<Self>, shard: ShardId, node: NodeId, term: Term, shards: u16, lazy: Lazy) {
         let Some(known) = self.known(shard) else { return };
         self.grow(shards);
+        let is_failover;
         let (slots, known, mut held) = {
             let map = self.read_map();
             let mut state = lock(&known.state);
@@ -26,6 +27,8 @@ impl ConnectionRegistry {
             if shards != map.after_split() || (term <= state.leadership.term && !is_own_round) {
                 return metrics::fenced();
             }
+            let has_resigned = state.is_reached && !state.leadership.leads;
+            is_failover = state.leadership.term != Term::default() && state.node != node && !has_resigned;
             let (leads, elsewhere) = (false, node != self.id.node);
             (state.node, state.is_reached, state.messages, state.bytes) = (node, false, 0, 0);
             let epoch = self.epochs.fetch_add(1, Ordering::Relaxed) + 1;
@@ -40,6 +43,9 @@ impl ConnectionRegistry {
             known.elsewhere.store(elsewhere, Ordering::Release);
             (map.slots_of(shard), state.leadership, std::mem::take(&mut state.held))
         };
+        if is_failover {
+            self.credit.fails_over();
+        }
         self.has_room(&mut held);
         let answer = if known.is_lazy() {
             Answer::To(Call::Lead)
