@@ -62,6 +62,8 @@ struct Item {
     end: u64,
     /// Released by an acknowledgement, not by having been written.
     counted: bool,
+    /// It precedes `<enabled/>`, and is released by the first acknowledgement.
+    is_early: bool,
 }
 
 /// How many stanzas the device was sent, and how many it says it has handled.
@@ -132,13 +134,15 @@ impl Outgoing {
         if let Some(counters) = &mut self.counters {
             counters.sent = counters.sent.plus(1);
         }
-        self.in_flight
-            .make_mut()
-            .queue
-            .push_back(Item { delivery, end, counted });
+        self.in_flight.make_mut().queue.push_back(Item {
+            delivery,
+            end,
+            counted,
+            is_early: false,
+        });
     }
 
-    /// The delivery is not released by being written: its stream has ended, or it precedes `<enabled/>`.
+    /// The delivery is not released by being written: its stream has ended.
     pub(super) fn keep(&mut self, delivery: Delivery) {
         self.sent(delivery, u64::MAX);
     }
@@ -166,8 +170,18 @@ impl Outgoing {
     pub(super) fn keep_written(&mut self) {
         if let Some(in_flight) = self.in_flight.get_mut() {
             in_flight.enable_expected_until = None;
-            in_flight.queue.iter_mut().for_each(|item| item.end = u64::MAX);
+            let latest = in_flight.queue.iter_mut().rev().take_while(|item| !item.is_early);
+            latest.for_each(|item| item.is_early = true);
         }
+    }
+
+    /// The device has closed its stream, so it will not acknowledge what was written before counting began.
+    pub(super) fn closed_by_device(&mut self) {
+        if let Some(in_flight) = self.in_flight.get_mut() {
+            in_flight.enable_expected_until = None;
+            in_flight.queue.iter_mut().for_each(|item| item.is_early = false);
+        }
+        self.release_written();
     }
 
     /// XEP-0198: the device counts from here.
@@ -193,7 +207,7 @@ impl Outgoing {
             && in_flight.enable_expected_until.is_none()
             && let Some(item) = in_flight
                 .queue
-                .pop_front_if(|item| !item.counted && item.end <= written)
+                .pop_front_if(|item| !item.counted && !item.is_early && item.end <= written)
         {
             self.forget(&item);
         }
@@ -302,7 +316,7 @@ impl Outgoing {
 
     /// Whether the device is to be asked how far it is; it counts as asked from now on.
     pub(super) fn asks(&mut self) -> bool {
-        let is_kept = || self.in_flight.queue.back().is_some_and(|item| item.end == u64::MAX);
+        let is_kept = || self.in_flight.queue.back().is_some_and(|item| item.is_early);
         match &mut self.counters {
             Some(counters) if !counters.asked && (counters.sent != counters.acknowledged || is_kept()) => {
                 counters.asked = true;
@@ -451,8 +465,8 @@ mod tests {
     #[test]
     fn what_precedes_enabled_is_asked_for_and_released_by_the_first_acknowledgement() {
         let mut outgoing = Outgoing::after(0, None);
-        assert!(outgoing.receive(1));
-        outgoing.keep(iq(1));
+        comes(&mut outgoing, iq(1), false);
+        outgoing.keep_written();
         outgoing.count_from_here();
         outgoing.written(100);
         assert_eq!((outgoing.released(), outgoing.asks()), (0, true));
@@ -474,6 +488,8 @@ mod tests {
             outgoing.expect_no_enable();
             outgoing.written(101);
             assert_eq!(outgoing.released(), u64::from(!enables));
+            outgoing.closed_by_device();
+            assert_eq!(outgoing.released(), 1);
         }
     }
 

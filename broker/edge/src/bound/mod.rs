@@ -134,7 +134,10 @@ impl Bound {
         let bytes = match frame {
             Frame::Element(bytes) => bytes,
             Frame::Close => {
-                self.outgoing.expect_no_enable();
+                // A device that only answers the end of the stream may resume its session.
+                if !self.is_mute() {
+                    self.outgoing.closed_by_device();
+                }
                 return Err(End::Closed);
             }
             Frame::Open(_) => return Err(StreamError::invalid_xml().into()),
@@ -368,10 +371,9 @@ impl Bound {
             return self.outgoing.keep(delivery);
         }
         delivery.write(&self.full, io.bytes);
-        match self.pending.enabling {
-            // The device has asked for acknowledgements, so the socket's word is not enough any more.
-            Some(_) => self.outgoing.keep(delivery),
-            None => self.outgoing.sent(delivery, io.put_out()),
+        self.outgoing.sent(delivery, io.put_out());
+        if self.pending.enabling.is_some() {
+            self.outgoing.keep_written();
         }
     }
 
