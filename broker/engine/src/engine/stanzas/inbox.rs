@@ -136,7 +136,10 @@ impl<H: Hooks> Router<'_, H> {
         let has_later = |index: &SessionIndex| {
             (self.engine.sessions).is(*index, |session| session.has_had_later(forward.session, forward.frame))
         };
-        matches!(disposition, Disposition::Deliver(indexes) if indexes.iter().any(has_later) || self.engine.has_executed_after(account, forward, io))
+        let Disposition::Deliver(indexes) = disposition else {
+            return false;
+        };
+        indexes.iter().any(has_later) || self.engine.has_executed_after(account, forward, io)
     }
 
     fn message(
