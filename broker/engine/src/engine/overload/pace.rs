@@ -38,24 +38,33 @@ impl Pace {
     }
 }
 
-/// A lull begins no sooner than so many of its lengths after the last one, so that a series of failovers stops no job.
-const LULLS_APART: u32 = 4;
+/// In the long run, lulls take one in so many parts of the time, so that a series of failovers stops no job.
+const LULL_SHARE: u32 = 5;
+
+/// So many lulls may follow each other at once: a node may die just after the hand-overs that have brought it back.
+const LULLS_IN_A_ROW: u32 = 4;
 
 /// The time after a failover in which jobs pause, because the messages that have waited need all processors.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Lull(Option<Duration>);
+pub struct Lull {
+    end: Duration,
+    /// When jobs will have had their share of the time for all lulls so far.
+    paid_at: Duration,
+}
 
 impl Lull {
-    /// Begins one of that length, unless the last one is too recent.
+    /// Has it last for that length from now on, unless there have been too many.
     pub fn begin(&mut self, now: Duration, length: Duration) {
-        if self.0.is_none_or(|end| now >= end + length * LULLS_APART) {
-            self.0 = Some(now + length);
+        let added = length.saturating_sub(self.left(now));
+        let paid_at = self.paid_at.max(now) + added * LULL_SHARE;
+        if paid_at <= now + length * LULL_SHARE * LULLS_IN_A_ROW {
+            (self.end, self.paid_at) = (now + length, paid_at);
         }
     }
 
     /// How long it will last.
     pub fn left(self, now: Duration) -> Duration {
-        self.0.unwrap_or_default().saturating_sub(now)
+        self.end.saturating_sub(now)
     }
 }
 
@@ -78,11 +87,20 @@ mod tests {
     #[test]
     fn failovers_in_a_row_leave_four_fifths_of_the_time_to_jobs() {
         let mut lull = Lull::default();
-        let paused = (0..1000).filter(|now| {
+        let paused = (0..2000).filter(|now| {
             lull.begin(*now * MS, 10 * MS);
-            !lull.left(*now * MS).is_zero()
+            *now >= 1000 && !lull.left(*now * MS).is_zero()
         });
         assert_eq!(paused.count(), 200);
+    }
+
+    #[test]
+    fn a_failover_has_its_lull_just_after_two_waves_of_hand_overs() {
+        let mut lull = Lull::default();
+        for now in [0, 10, 500, 520, 2200] {
+            lull.begin(now * MS, 500 * MS);
+            assert_eq!(lull.left(now * MS), 500 * MS, "{now}");
+        }
     }
 
     #[test]
