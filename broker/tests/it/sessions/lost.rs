@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::world::World;
 use heronry_broker::link::{EdgeId, NodeId};
+use heronry_broker::shard::{Administer, Inspect};
 use heronry_broker::testkit::conversation::{self, Conversation, How, Stage};
 use heronry_broker::testkit::{Act, Fault, Stall, Topology};
 use heronry_xmpp::jid::{FullJid, Jid};
@@ -11,6 +12,12 @@ use heronry_xmpp::xml::{CLIENT, Element, Limits};
 
 const ROMEO: &str = "romeo@example.org/orchard";
 const JULIET: &str = "juliet@example.org/balcony";
+
+/// The edge to which the second device connects first.
+const SECOND_EDGE: EdgeId = EdgeId {
+    node: NodeId(1),
+    start: 2,
+};
 
 /// Longer than a device waits for its shard, and than an edge keeps a session that cannot be resumed.
 const OUTAGE: Duration = Duration::from_secs(75);
@@ -146,15 +153,11 @@ fn a_resumption_that_a_hand_over_leaves_uncommitted_is_repeated() {
 /// The former edge reports its closed socket late, and has the only state of the session that outlives the leader.
 #[test]
 fn an_edge_keeps_a_session_until_its_move_is_committed() {
-    let former = EdgeId {
-        node: NodeId(1),
-        start: 2,
-    };
     for (seed, after) in (0..4).flat_map(|seed| (1..8).map(move |after| (seed, after))) {
         for before in 0.. {
             let mut world = quiet(Topology::Apart, seed);
             let shard = world.shard_of(&world.devices[1].account);
-            world.stall(Stall::Edge(former));
+            world.stall(Stall::Edge(SECOND_EDGE));
             world.devices[1].roams += 1;
             world.fault(Fault::Socket { device: 1 });
             world.run(before);
@@ -224,9 +227,7 @@ fn who_could_not_resume_gets_the_messages_that_came_meanwhile() {
         world.connect(&full(JULIET), How::Resuming);
         say(&mut world, JULIET, &format!("<presence xmlns='{CLIENT}'/>"));
         for text in ["one", "two"] {
-            let message =
-                format!("<message xmlns='{CLIENT}' to='romeo@example.org' type='chat'><body>{text}</body></message>");
-            say(&mut world, JULIET, &message);
+            say(&mut world, JULIET, &chat(text));
         }
         let heard = world.quiet();
         let gone = heard.iter().any(|(who, element)| {
@@ -241,4 +242,56 @@ fn who_could_not_resume_gets_the_messages_that_came_meanwhile() {
         let heard = world.quiet();
         assert_eq!(texts(&heard, ROMEO), ["one", "two"], "seed {seed}: {heard:?}");
     }
+}
+
+fn chat(text: &str) -> String {
+    format!("<message xmlns='{CLIENT}' to='romeo@example.org' type='chat'><body>{text}</body></message>")
+}
+
+/// Juliet sends a message, which the faults meet at each of its steps, and then another. Romeo's session is lost, and his next one
+/// gets both once, unless he has had the first.
+fn next_session_gets_each_once(faults: impl Fn(&mut World, Fault)) {
+    let text = "romeo/orchard connects managed\n\
+                juliet/balcony connects managed\n\
+                romeo/orchard > <presence/>\n";
+    let conversation = Conversation::read(text).expect("a conversation");
+    for (seed, steps) in (0..2).flat_map(|seed| (0..12).map(move |steps| (seed, steps))) {
+        let mut world = World::stage(Topology::Apart, seed, &conversation);
+        let _ = conversation::play(&conversation, &mut world);
+        world.quiet();
+        say(&mut world, JULIET, &chat("one"));
+        world.run(steps);
+        world.stall(Stall::Edge(SECOND_EDGE));
+        world.cut(&full(ROMEO));
+        let leader_dies = Fault::Leader {
+            shard: world.shard_of(&full(ROMEO).bare()),
+            keep_messages: true,
+            keep_batches: true,
+        };
+        faults(&mut world, leader_dies);
+        (0..8).for_each(|_| world.sleep(1));
+        say(&mut world, JULIET, &chat("two"));
+        let has_seen_it = texts(&world.quiet(), ROMEO) == ["one"];
+        world.go_on();
+        world.quiet();
+        world.connect(&full(ROMEO), How::Managed);
+        say(&mut world, ROMEO, &format!("<presence xmlns='{CLIENT}'/>"));
+        let texts = texts(&world.quiet(), ROMEO);
+        let is_right = texts == ["one", "two"] || (has_seen_it && texts == ["two"]);
+        assert!(is_right, "{:?}: {texts:?}", (seed, steps));
+    }
+}
+
+#[test]
+fn a_message_that_an_edge_reports_after_its_repeat_is_stored_once() {
+    next_session_gets_each_once(|world, leader_dies| world.fault(leader_dies));
+}
+
+#[test]
+fn a_message_that_has_a_row_for_a_backup_and_is_repeated_is_stored_once() {
+    next_session_gets_each_once(|world, leader_dies| {
+        let shard = world.shard_of(&full(ROMEO).bare());
+        world.administer(shard, Administer::Inspect(Inspect::KeepUnconfirmed(0)));
+        world.fault(leader_dies);
+    });
 }

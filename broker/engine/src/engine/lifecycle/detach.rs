@@ -271,6 +271,10 @@ impl Engine {
         let under_way = session.outbound.take();
         let queue = self.queue_of(transaction, &session, io);
         self.note_under_way(transaction, &account, &under_way, io);
+        if cause == Cause::EdgeLost && !is_anonymous(&account) {
+            // A backup or a split may have given rows to deliveries in flight that this leader has never seen.
+            self.note_delivered(transaction, &account, queue.iter().map(|(_, row)| row.origin()), io);
+        }
         let mut stored = false;
         for queued in under_way {
             if let Some(receipt) = queued.receipt {

@@ -12,7 +12,7 @@ use crate::engine::{Engine, Io, Transaction};
 use crate::link::{Forward, FrameId, Origin, SessionId};
 use crate::rows::Deadlines;
 use crate::tables::{OwnSlot, Table, account_key, shard_key};
-use heronry_rows::{Key, Rows};
+use heronry_rows::{Key, Rows, Write};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::stanza::Stanza;
 
@@ -39,6 +39,40 @@ struct ExecutedFrame {
     /// [`Stanza::encode`]; in a note of archived frames, the id of the message.
     #[prost(bytes = "bytes", repeated, tag = "2")]
     replies: Vec<Bytes>,
+    /// An edge may still hold the stanza and report it late, so the note outlasts the sender's repeats.
+    #[prost(bool, tag = "3")]
+    is_lasting: bool,
+}
+
+impl ExecutedRow {
+    /// Drops the frames that cannot be repeated any more, except the last [`FRAMES_MAX`] lasting ones.
+    fn forget_up_to(&mut self, settled: u64) {
+        let lasting = self.frames.iter().rev().filter(|executed| executed.is_lasting);
+        let oldest = lasting.take(FRAMES_MAX as usize).map(|executed| executed.frame).min();
+        let lasts = |executed: &ExecutedFrame| executed.is_lasting && Some(executed.frame) >= oldest;
+        self.frames
+            .retain(|executed| executed.frame > settled || lasts(executed));
+    }
+
+    /// Notes a frame as lasting.
+    fn prolong(&mut self, frame: u64) {
+        if !self.frames.iter().any(|executed| executed.frame == frame) {
+            self.frames.push(ExecutedFrame::new(frame, Vec::new()));
+        }
+        for executed in &mut self.frames {
+            executed.is_lasting |= executed.frame == frame;
+        }
+    }
+}
+
+impl ExecutedFrame {
+    fn new(frame: u64, replies: Vec<Bytes>) -> Self {
+        Self {
+            frame,
+            replies,
+            is_lasting: false,
+        }
+    }
 }
 
 /// The key of an entity's note of the frames of one session.
@@ -109,10 +143,8 @@ impl Engine {
         let key = self.part_key(request.session);
         let mut row = self.renewed_note(transaction, &key, io);
         row.frames.retain(|executed| executed.frame != PROGRESS);
-        row.frames.push(ExecutedFrame {
-            frame: PROGRESS,
-            replies: vec![Bytes::copy_from_slice(&request.frame.to_be_bytes()), position],
-        });
+        let progress = vec![Bytes::copy_from_slice(&request.frame.to_be_bytes()), position];
+        row.frames.push(ExecutedFrame::new(PROGRESS, progress));
         transaction.put(key, &row);
     }
 
@@ -164,12 +196,26 @@ impl Engine {
 
     fn note(&mut self, transaction: &mut Transaction, key: Key, id: FrameId, replies: Vec<Bytes>, io: &mut Io<'_>) {
         let mut row = self.renewed_note(transaction, &key, io);
-        row.frames.retain(|executed| executed.frame > id.settled);
-        row.frames.push(ExecutedFrame {
-            frame: id.frame,
-            replies,
-        });
+        row.forget_up_to(id.settled);
+        row.frames.push(ExecutedFrame::new(id.frame, replies));
         transaction.put(key, &row);
+    }
+
+    /// Makes the note of a repeated message lasting, if the transaction writes one. A former leader may have given the
+    /// first attempt to an edge.
+    pub(super) fn prolong_note(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        repeat: &Forward,
+        io: &mut Io<'_>,
+    ) {
+        let key = executed_key(account, repeat.session);
+        if let Some(Write::Put(..)) = transaction.written(&key) {
+            let mut row = self.renewed_note(transaction, &key, io);
+            row.prolong(repeat.frame);
+            transaction.replace(key, &row);
+        }
     }
 
     /// Notes that the transaction takes responsibility for frames whose stanzas went to a session of `account`, so that
@@ -190,18 +236,10 @@ impl Engine {
         for (session, frames) in senders {
             let key = executed_key(account, session);
             let mut row = self.renewed_note(transaction, &key, io);
-            for frame in frames {
-                if !row.frames.iter().any(|executed| executed.frame == frame) {
-                    row.frames.push(ExecutedFrame {
-                        frame,
-                        replies: Vec::new(),
-                    });
-                }
-            }
+            frames.into_iter().for_each(|frame| row.prolong(frame));
             // Of one stream, no more than these can be repeated.
             let last = row.frames.iter().map(|executed| executed.frame).max();
-            row.frames
-                .retain(|executed| executed.frame + FRAMES_MAX > last.unwrap_or_default());
+            row.forget_up_to(last.unwrap_or_default().saturating_sub(FRAMES_MAX));
             transaction.put(key, &row);
         }
     }

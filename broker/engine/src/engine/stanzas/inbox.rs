@@ -108,7 +108,12 @@ impl<H: Hooks> Router<'_, H> {
             return self.account_forwarded(receipt, forward, io);
         }
         match forward.stanza.kind {
-            Kind::Message(kind) => self.message(&mut transaction, kind, &to, &permit, receipt, io),
+            Kind::Message(kind) => {
+                self.message(&mut transaction, kind, &to, &permit, receipt, io);
+                if forward.repeat {
+                    self.engine.prolong_note(&mut transaction, &account, &forward, io);
+                }
+            }
             Kind::Presence(kind) => self.presence(&mut transaction, kind, &to, &permit, receipt, io),
             Kind::Iq(kind) => self.iq(&mut transaction, kind, &to, &permit, receipt, io),
         }
