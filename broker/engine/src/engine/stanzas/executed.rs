@@ -233,11 +233,14 @@ impl Engine {
                 senders.entry(session).or_default().push(frame);
             }
         }
-        for (session, frames) in senders {
+        for (session, mut frames) in senders {
             let key = executed_key(account, session);
             let mut row = self.renewed_note(transaction, &key, io);
-            frames.into_iter().for_each(|frame| row.prolong(frame));
-            // Of one stream, no more than these can be repeated.
+            // Of one stream, no more than the last frames can be repeated.
+            frames.sort_unstable();
+            for frame in frames.drain(frames.len().saturating_sub(FRAMES_MAX as usize)..) {
+                row.prolong(frame);
+            }
             let last = row.frames.iter().map(|executed| executed.frame).max();
             row.forget_up_to(last.unwrap_or_default().saturating_sub(FRAMES_MAX));
             transaction.put(key, &row);
