@@ -158,6 +158,12 @@ impl Credit {
         });
     }
 
+    /// Whether logins have ever paused.
+    #[cfg(test)]
+    pub(super) fn has_had_lull(&self) -> bool {
+        self.with(|gates| gates.lull.is_some())
+    }
+
     /// Tells how many wait, for metrics.
     pub(super) fn measure(&self) {
         for work in [Work::Turn, Work::Login] {

@@ -51,6 +51,22 @@ fn a_lower_term_is_not_heard_any_more() {
 }
 
 #[test]
+fn logins_pause_after_a_lost_leader_and_not_after_a_start_or_a_hand_over() {
+    let (registry, shard, term) = (registry(), ShardId(0), |term| Term { term, round: 0 });
+    let lead = |node, term| {
+        registry.lead(shard, NodeId(node), term, 0, Lazy::NONE);
+        registry.leading(shard, term);
+        registry.credit.has_had_lull()
+    };
+    assert!(!lead(2, term(1)));
+    assert!(!lead(2, term(2)));
+    registry.resigned(shard, term(2));
+    assert!(!lead(3, term(3)));
+    registry.unreachable(NodeId(3));
+    assert!(lead(2, term(4)));
+}
+
+#[test]
 fn a_lead_with_more_shards_silences_the_former_map_and_reaches_only_its_slots() {
     let registry = registry();
     let term = |term| Term { term, round: 0 };
