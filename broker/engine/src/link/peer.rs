@@ -19,7 +19,7 @@ use heronry_xmpp::xml::Element;
 pub enum ToReplica {
     /// The sender begins to lead, and asks for the deliveries that the receiver had in flight as leader.
     NewLeader,
-    /// The deliveries that the sender had in flight, in parts.
+    /// The deliveries that the sender had in flight as leader, or in the copies that it drops, in parts.
     UnderWay {
         /// The sessions with their deliveries.
         sessions: Vec<UnderWay>,

@@ -520,6 +520,47 @@ fn a_new_leader_that_has_read_nothing_for_a_while_still_takes_the_holders_answer
 }
 
 #[test]
+fn a_silent_holder_is_awaited_and_after_that_hands_in_the_messages_of_lost_sessions() {
+    let cases = [(5, 0, 0), (15, 0, 1), (15, 1, 1), (15, 2, 1)];
+    for (seed, (silence, hand_overs, rebound)) in (0..4).flat_map(|seed| cases.map(|case| (seed, case))) {
+        let (mut world, shard, _) = exposed_crowd(Topology::Machines, seed);
+        let (holder, _) = world.holders(shard)[0];
+        let (who, what) = (device(2), (seed, silence, hand_overs));
+        world.stall(Stall::Device(world.told(&who)));
+        say(
+            &mut world,
+            1,
+            "<message type='chat' id='late' to='device2@example.org'><body>!</body></message>",
+        );
+        world.quiet();
+        world.fault(death(0, 0));
+        if world.node_of_leader(shard) == holder {
+            world.fault(hand_over(shard, true));
+        }
+        world.stall_followers(holder);
+        (0..silence).for_each(|_| world.sleep(1));
+        if rebound == 1 {
+            world.fault(Fault::Followers { shard });
+        }
+        world.go_on();
+        for _ in 0..hand_overs {
+            world.fault(hand_over(shard, true));
+            while world.step() {}
+        }
+        (0..15).for_each(|_| world.sleep(1));
+        world.quiet();
+        world.connect(&who, How::Resuming);
+        assert_eq!(world.devices[world.told(&who)].log.rebound, rebound, "{what:?}");
+        say(&mut world, 2, "<presence/>");
+        let heard = world.quiet();
+        let late = heard
+            .iter()
+            .filter(|(to, it)| *to == who && it.attr("id") == Some("late"));
+        assert_eq!(late.count(), 1, "{what:?}");
+    }
+}
+
+#[test]
 fn the_copies_of_a_former_holder_are_not_used() {
     for seed in 0..4 {
         let (mut world, shard, _) = exposed_crowd(Topology::Machines, seed);

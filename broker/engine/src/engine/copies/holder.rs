@@ -4,9 +4,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crate::engine::session::{GIVEN_MAX, Repeats};
+use crate::engine::terms::carried_over::report_under_way;
 use crate::engine::{Io, Output};
 use crate::link::copies::{Change, Changed, CopyMessage};
-use crate::link::{Addressee, Attachment, Conn, Delivery, EdgeId, Knowledge, Origin, SessionId, Term, ToReplica};
+use crate::link::{
+    Addressee, Attachment, Conn, Delivery, EdgeId, Knowledge, Origin, SessionId, Term, ToReplica, UnderWay,
+};
 
 /// After so long without changes a holder asks whether its copies are still wanted. No time-out drops them, since the
 /// shard may be without a leader for long.
@@ -68,6 +71,18 @@ impl SessionCopy {
         self.session.released = released;
     }
 
+    /// Its unreleased stanzas of devices, if there are any.
+    fn under_way(&self) -> Option<UnderWay> {
+        let unreleased = self.session.unreleased.iter();
+        let deliveries = Vec::from_iter(
+            unreleased
+                .filter(|it| matches!(it.origin, Origin::Frame { .. }))
+                .cloned(),
+        );
+        let session = self.session.session;
+        (!deliveries.is_empty()).then_some(UnderWay { session, deliveries })
+    }
+
     fn attachment(&self) -> Attachment {
         let mut attachment = self.session.clone();
         for delivery in &mut attachment.unreleased {
@@ -103,7 +118,7 @@ impl HeldCopies {
                 (self.unconfirmed, self.heard_at) = (Some(leader), io.elapsed);
                 changes.into_iter().for_each(|change| self.apply(change, io.elapsed));
             }
-            CopyMessage::Current => self.keep_current(term, tenure, io),
+            CopyMessage::Current => report_under_way(self.keep_current(term, tenure, io), (leader, term), false, io),
             _ => {}
         }
     }
@@ -172,19 +187,24 @@ impl HeldCopies {
         }
     }
 
-    /// Drops the copies that the leader of `term` has not made in this tenure.
-    pub(super) fn keep_current(&mut self, term: Term, tenure: u64, io: &mut Io<'_>) {
-        if term >= self.term {
-            if tenure != self.tenure && !self.copies.is_empty() {
-                let all = (std::mem::take(&mut self.copies), std::mem::take(&mut self.conns));
-                io.out.push(Output::Discard(Box::new(all)));
-            }
-            let is_current = |copy: &SessionCopy| (copy.tenure, copy.round) == (tenure, term.round);
-            for ((edge, conn), copy) in self.copies.extract_if(.., |_, copy| !is_current(copy)) {
-                self.conns.remove(&(copy.session.session, edge, conn));
-            }
-            self.earlier.clear();
+    /// Drops the copies that the leader of `term` has not made in this tenure. Returns their deliveries in flight, which the
+    /// leader lacks if it has given a session up while this replica was silent.
+    pub(super) fn keep_current(&mut self, term: Term, tenure: u64, io: &mut Io<'_>) -> Vec<UnderWay> {
+        if term < self.term {
+            return Vec::new();
         }
+        let is_current = |copy: &SessionCopy| (copy.tenure, copy.round) == (tenure, term.round);
+        let dropped = self.copies.values().filter(|copy| !is_current(copy));
+        let under_way = Vec::from_iter(dropped.filter_map(|copy| copy.under_way()));
+        if tenure != self.tenure && !self.copies.is_empty() {
+            let all = (std::mem::take(&mut self.copies), std::mem::take(&mut self.conns));
+            io.out.push(Output::Discard(Box::new(all)));
+        }
+        for ((edge, conn), copy) in self.copies.extract_if(.., |_, copy| !is_current(copy)) {
+            self.conns.remove(&(copy.session.session, edge, conn));
+        }
+        self.earlier.clear();
+        under_way
     }
 
     /// Asks whoever leads about copies that may have been given up while this replica was not heard.

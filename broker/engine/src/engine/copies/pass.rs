@@ -124,7 +124,9 @@ impl Engine {
         self.copies.row.forget_before();
         let tenure = self.copies.row.tenure;
         if tenure != 0 {
-            self.held_copies.keep_current(self.term, tenure, io);
+            for dropped in self.held_copies.keep_current(self.term, tenure, io) {
+                self.salvage(dropped, io);
+            }
             self.tell_followers(None, tenure, CopyMessage::Current, io);
         }
     }

@@ -105,7 +105,7 @@ impl HolderRow {
         self.before = before.shortened(EARLIER_MAX);
     }
 
-    pub(super) fn guards(&self, edge: EdgeId) -> bool {
+    pub(in crate::engine) fn guards(&self, edge: EdgeId) -> bool {
         self.guarded.contains(&edge.node.0)
     }
 

@@ -102,7 +102,11 @@ impl<H: Hooks> Router<'_, H> {
         if session.is_resumable() && self.engine.alone {
             return self.lose(index, io);
         }
-        let mut transaction = Transaction::of(&session.full.bare());
+        let (account, id) = (session.full.bare(), session.id);
+        let mut transaction = Transaction::of(&account);
+        if session.is_resumable() && !is_anonymous(&account) {
+            self.engine.note_given_up(&mut transaction, &account, id, io);
+        }
         self.engine.restore_carried_over(index);
         self.engine.end(&mut transaction, index, "edge-lost", io);
         self.finish(transaction, io);

@@ -332,6 +332,13 @@ impl Session {
         self.was_given(origin) || self.outbound.origins().any(|under_way| under_way == origin)
     }
 
+    /// Whether the record [proves](Repeats::proves) that of a frame, however old it is.
+    pub(crate) fn has_surely_had(&self, sender: SessionId, frame: u64) -> bool {
+        let origin = Origin::Frame { session: sender, frame };
+        self.given.as_ref().is_some_and(|given| given.proves(sender, frame))
+            || self.outbound.origins().any(|under_way| under_way == origin)
+    }
+
     /// Whether a later frame of that sender was delivered recently or is in flight.
     pub(crate) fn has_had_later(&self, sender: SessionId, earlier: u64) -> bool {
         let is_later =

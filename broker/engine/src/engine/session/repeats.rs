@@ -105,6 +105,16 @@ impl Repeats {
         self.now.contains(origin) || self.before.as_ref().is_some_and(|before| before.contains(origin))
     }
 
+    /// As [`Self::contains`], but a frame that is too old to be in the record counts as new. No sender repeats such a
+    /// frame, yet an edge or a replica may report it late.
+    pub(crate) fn proves(&self, sender: SessionId, frame: u64) -> bool {
+        let proves = |period: &Period| {
+            let frames = period.sender(sender).map(|at| period.senders[at].1);
+            frames.is_ok_and(|frames| frames.bit(frame).is_some_and(|bit| frames.come & bit != 0))
+        };
+        proves(&self.now) || self.before.as_deref().is_some_and(proves)
+    }
+
     /// Whether a later frame of that sender has come.
     pub(crate) fn has_later(&self, sender: SessionId, frame: u64) -> bool {
         let has_later = |period: &Period| period.sender(sender).is_ok_and(|at| period.senders[at].1.last > frame);
@@ -310,6 +320,8 @@ mod tests {
         assert!(repeats.is_repeat(frame(ROMEO, 500), at));
         assert!(!repeats.is_repeat(frame(ROMEO, 499), at));
         assert!(repeats.is_repeat(frame(ROMEO, 5), at), "nobody sends it any more");
+        let proven = [6, 498, 499, 500, 501].map(|frame| repeats.proves(ROMEO, frame));
+        assert_eq!(proven, [false, false, true, true, false]);
     }
 
     #[test]

@@ -85,6 +85,11 @@ fn archived_key(account: &BareJid, session: SessionId) -> Key {
     [&executed_key(account, session)[..], b"a"].concat().into()
 }
 
+/// The key of the note that a session was given up. It has no frames.
+fn given_up_key(account: &BareJid, session: SessionId) -> Key {
+    [&executed_key(account, session)[..], b"g"].concat().into()
+}
+
 impl Engine {
     /// The entity's replies to a frame, if its evaluation wrote rows.
     pub fn executed(
@@ -192,6 +197,24 @@ impl Engine {
         let key = archived_key(account, forward.session);
         let id = Bytes::copy_from_slice(id.as_bytes());
         self.note(transaction, key, forward.id(), vec![id], io);
+    }
+
+    /// Notes that the transaction ends a session whose deliveries in flight are unknown. A silent replica may have them.
+    pub(crate) fn note_given_up(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &BareJid,
+        session: SessionId,
+        io: &Io<'_>,
+    ) {
+        let key = given_up_key(account, session);
+        let row = self.renewed_note(transaction, &key, io);
+        transaction.put(key, &row);
+    }
+
+    /// Whether a session has that note.
+    pub(crate) fn was_given_up(&self, account: &BareJid, session: SessionId, io: &Io<'_>) -> bool {
+        self.executed_row(&given_up_key(account, session), io).is_some()
     }
 
     fn note(&mut self, transaction: &mut Transaction, key: Key, id: FrameId, replies: Vec<Bytes>, io: &mut Io<'_>) {

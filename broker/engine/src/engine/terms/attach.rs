@@ -220,7 +220,7 @@ impl<H: Hooks> Router<'_, H> {
         match self.lost_at(session, edge, conn) {
             // The device can resume the session.
             Some(index) => self.recover(index, attachment, io),
-            None if index.is_none() => self.left_at_edge(&account, attachment.unreleased, io),
+            None if index.is_none() => self.engine.take_left_over(&account, attachment.unreleased, io),
             None => {}
         }
         // The edge then forgets the attachment, so all that replaces it has to be committed.

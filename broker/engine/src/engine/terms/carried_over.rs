@@ -4,8 +4,8 @@
 //! shard (docs/reference/design.md §4.2). Neither side may drop its copy alone. A shard that begins another round of its term
 //! therefore keeps its deliveries in flight until each edge has attached. A replica that becomes a follower keeps them
 //! until the next leader reports them safe. It sends them to that leader at once, in time for the sessions
-//! whose edge does not attach. Deliveries that an edge or a former leader still holds for a session that has ended
-//! meanwhile are treated as undelivered.
+//! whose edge does not attach. Deliveries that an edge, a former leader or a holder of copies still has for a session
+//! that was given up meanwhile are treated as undelivered.
 //!
 //! The sessions are kept equally long: rows do not record a device's progress, and an edge that dies before it has
 //! attached cannot report it ([`former_leader`](super::former_leader)).
@@ -18,8 +18,10 @@ use crate::engine::{
     Awake, BatchNo, Effect, Engine, Hooks, Io, Output, Role, Router, SessionIndex, Sessions, Transaction,
 };
 use crate::failure_domains::FailureDomains;
-use crate::link::{Attachment, Delivery, EdgeId, Knowledge, NodeId, Origin, SessionId, Term, ToReplica, UnderWay};
-use heronry_xmpp::jid::BareJid;
+use crate::link::{
+    Addressee, Attachment, Delivery, EdgeId, Knowledge, NodeId, Origin, SessionId, Term, ToReplica, UnderWay,
+};
+use heronry_xmpp::jid::{BareJid, Jid};
 
 /// Approximate bytes of stanzas in one part of a report to a successor.
 const PART_BYTES: usize = 128 << 10;
@@ -145,6 +147,13 @@ impl CarriedOver {
         under_way.dedup_by_key(|delivery| delivery.at);
     }
 
+    fn sessions(&self) -> impl Iterator<Item = UnderWay> {
+        self.under_way.iter().map(|(session, deliveries)| UnderWay {
+            session: *session,
+            deliveries: deliveries.clone(),
+        })
+    }
+
     /// Batches up to this one are committed.
     pub(crate) fn committed(&mut self, no: BatchNo) {
         if self.until.is_some_and(|until| until <= no) {
@@ -165,6 +174,28 @@ impl CarriedOver {
             io.out
                 .push(Output::Discard(Box::new(std::mem::take(&mut self.retired))));
         }
+    }
+}
+
+/// Sends deliveries in flight to the leader of a term, in parts. If they are the `last`, that leader reports them safe.
+pub(crate) fn report_under_way(
+    sessions: impl IntoIterator<Item = UnderWay>,
+    (leader, term): (EdgeId, Term),
+    last: bool,
+    io: &mut Io<'_>,
+) {
+    let mut send = |sessions, last| io.send_to_replica(Some(leader), term, ToReplica::UnderWay { sessions, last });
+    let (mut part, mut bytes) = (Vec::new(), 0);
+    for session in sessions {
+        bytes += session.deliveries.iter().map(|it| it.stanza.size()).sum::<usize>();
+        part.push(session);
+        if bytes >= PART_BYTES {
+            bytes = 0;
+            send(std::mem::take(&mut part), false);
+        }
+    }
+    if last || !part.is_empty() {
+        send(part, last);
     }
 }
 
@@ -220,11 +251,63 @@ impl Engine {
             self.carried_over.lost.insert(session.id, session.account());
         }
     }
+
+    /// Takes the deliveries in flight that a replica has kept for a session, if any leader has given that up without them.
+    pub(crate) fn salvage(&mut self, UnderWay { session, deliveries }: UnderWay, io: &mut Io<'_>) {
+        let named = deliveries.iter().find(|delivery| delivery.to == Addressee::Named);
+        // A stanza without an address is for its sender's account.
+        let account = named.and_then(|it| it.stanza.to.as_ref().or(it.stanza.from.as_ref()));
+        let account = account.map(Jid::to_bare);
+        if let Some(account) = account.filter(|account| self.was_given_up(account, session, io))
+            && let Some(account) = self.woken(account, io)
+        {
+            self.take_left_over(&account, deliveries, io);
+        }
+    }
+
+    /// Takes stanzas that an edge or a replica still holds for a session that has ended without them. They are treated as
+    /// undelivered, unless they are noted as executed, or their sender has repeated them to a later session.
+    pub(crate) fn take_left_over(&mut self, account: &Awake<BareJid>, unreleased: Vec<Delivery>, io: &mut Io<'_>) {
+        let sessions = &self.sessions;
+        let is_repeated = |sender, frame| {
+            let mut others = sessions.of_account(account).iter();
+            others.any(|index| sessions.is(*index, |session| session.has_surely_had(sender, frame)))
+        };
+        let unattended: Vec<Delivery> = unreleased
+            .into_iter()
+            .filter(|delivery| match delivery.origin {
+                Origin::Frame { session, frame } => {
+                    !is_repeated(session, frame) && self.executed(account, session, frame, io).is_none()
+                }
+                // An answer is only for the ended session, a stanza with a row is delivered from that row, and a
+                // notification with a serial is never stored.
+                Origin::Answer { .. } | Origin::Stored { .. } | Origin::Notification(_) | Origin::None => false,
+            })
+            .collect();
+        if unattended.is_empty() {
+            return;
+        }
+        let mut transaction = Transaction::of(account);
+        let origins = unattended.iter().map(|delivery| delivery.origin);
+        self.note_delivered(&mut transaction, account, origins, io);
+        let mut stored = false;
+        for delivery in &unattended {
+            stored |= self.undelivered(&mut transaction, account, &delivery.stanza, delivery.at, io);
+        }
+        if stored {
+            self.offer_stored(&mut transaction, account);
+        }
+        self.finish(transaction, io);
+    }
 }
 
 impl<H: Hooks> Router<'_, H> {
     /// Keeps the carried-over state only until the batches that handle the unattached sessions are committed.
-    pub(crate) fn keep_until_committed(&mut self) {
+    pub(crate) fn keep_until_committed(&mut self, io: &mut Io<'_>) {
+        for unclaimed in Vec::from_iter(self.engine.carried_over.sessions()) {
+            self.engine.salvage(unclaimed, io);
+        }
+        self.perform_ready(io);
         let until = self.engine.pipeline.waits_for(None);
         self.engine.carried_over.until = Some(until);
         if self.engine.pipeline.is_committed(until) {
@@ -253,23 +336,10 @@ impl<H: Hooks> Router<'_, H> {
         let Some((to, term)) = successor.filter(|_| self.engine.is_following() && has_state) else {
             return;
         };
-        let mut send = |sessions, last| io.send_to_replica(Some(to), term, ToReplica::UnderWay { sessions, last });
-        let (mut part, mut bytes) = (Vec::new(), 0);
-        for (session, deliveries) in &carried_over.under_way {
-            bytes += deliveries.iter().map(|delivery| delivery.stanza.size()).sum::<usize>();
-            part.push(UnderWay {
-                session: *session,
-                deliveries: deliveries.clone(),
-            });
-            if bytes >= PART_BYTES {
-                bytes = 0;
-                send(std::mem::take(&mut part), false);
-            }
-        }
-        send(part, true);
+        report_under_way(carried_over.sessions(), (to, term), true, io);
     }
 
-    /// Takes a former leader's deliveries in flight. They are kept for the sessions that still sleep, and apply at once to
+    /// Takes the deliveries in flight of a former leader or holder. They are kept for the sessions that still sleep, and apply at once to
     /// those that have ended or were lost without them.
     pub(crate) fn inherit(&mut self, former: EdgeId, sessions: Vec<UnderWay>, last: bool, io: &mut Io<'_>) {
         if !matches!(self.engine.role, Role::CatchingUp | Role::Leading) {
@@ -280,6 +350,8 @@ impl<H: Hooks> Router<'_, H> {
             let Some(account) = self.engine.carried_over.lost.remove(&session) else {
                 if self.engine.may_sleep(session) {
                     self.engine.carried_over.add(UnderWay { session, deliveries });
+                } else {
+                    self.engine.salvage(UnderWay { session, deliveries }, io);
                 }
                 continue;
             };
@@ -289,9 +361,10 @@ impl<H: Hooks> Router<'_, H> {
                 }
                 // The attachment that recovered the session included these deliveries.
                 Some(_) => {}
-                None => self.left_at_edge(&account, deliveries, io),
+                None => self.engine.take_left_over(&account, deliveries, io),
             }
         }
+        self.perform_ready(io);
         match &mut self.engine.takeover {
             _ if !last => {}
             Some(takeover) => takeover.replicas.former.push(former),
@@ -302,41 +375,5 @@ impl<H: Hooks> Router<'_, H> {
     /// Lets a former leader drop its deliveries in flight, once the endings that wait and all resulting writes are committed.
     pub(crate) fn report_safe(&mut self, former: EdgeId, io: &mut Io<'_>) {
         self.end_in_slices([(Subject::FormerLeader(former), Ending::Safe(former))], io);
-    }
-
-    /// Takes stanzas that an edge still holds for a session that has ended without it. They are treated as undelivered,
-    /// unless they are noted as executed, or their sender has repeated them to a later session.
-    pub(crate) fn left_at_edge(&mut self, account: &Awake<BareJid>, unreleased: Vec<Delivery>, io: &mut Io<'_>) {
-        let sessions = &self.engine.sessions;
-        let is_repeated = |origin| {
-            let mut others = sessions.of_account(account).iter();
-            others.any(|index| sessions.is(*index, |session| session.has_had(origin)))
-        };
-        let unattended: Vec<Delivery> = unreleased
-            .into_iter()
-            .filter(|delivery| !is_repeated(delivery.origin))
-            .filter(|delivery| match delivery.origin {
-                Origin::Frame { session, frame } => self.engine.executed(account, session, frame, io).is_none(),
-                // An answer is only for the ended session, a stanza with a row is delivered from that row, and a
-                // notification with a serial is never stored.
-                Origin::Answer { .. } | Origin::Stored { .. } | Origin::Notification(_) | Origin::None => false,
-            })
-            .collect();
-        if unattended.is_empty() {
-            return;
-        }
-        let mut transaction = Transaction::of(account);
-        let origins = unattended.iter().map(|delivery| delivery.origin);
-        self.engine.note_delivered(&mut transaction, account, origins, io);
-        let mut stored = false;
-        for delivery in &unattended {
-            stored |= self
-                .engine
-                .undelivered(&mut transaction, account, &delivery.stanza, delivery.at, io);
-        }
-        if stored {
-            self.engine.offer_stored(&mut transaction, account);
-        }
-        self.finish(transaction, io);
     }
 }

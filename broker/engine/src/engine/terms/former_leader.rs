@@ -3,7 +3,10 @@
 //! Rows record that a session exists, but not its device's progress. When the edge is gone, the next leader queries
 //! those replicas ([`ToReplica::Missing`]) before it takes the session up, so that no device receives a notification
 //! twice. A former leader has reported its deliveries in flight, and a row names the holder. One query is open at a time.
-//! A session that the holder lacks is asked for again, by the row before. A missing answer costs `attach_timeout` once, and the sessions that only that replica knew.
+//! A session that the holder lacks is asked for again, by the row before.
+//!
+//! A former leader is awaited for `attach_timeout`, and the holder for `forward_timeout` or until its death. Each is awaited
+//! only once. The sessions that only a silent replica knew are given up, and it [hands in](super::carried_over) their messages later.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
@@ -216,7 +219,13 @@ impl Engine {
         for to in replicas.former.iter().copied().chain(holder) {
             if !replicas.silent.contains(&to) && query.asked.insert(to) {
                 query.unanswered.insert(to);
-                query.answered_by = (io.elapsed + limits.attach_timeout, io.elapsed + limits.forward_timeout);
+                // Only the holder has the acknowledged messages of an edge that has died with its leader.
+                let patience = match Some(to) == holder && here.row.guards(place.0) {
+                    true => limits.forward_timeout,
+                    false => limits.attach_timeout,
+                };
+                let deadline = query.answered_by.0.max(io.elapsed + patience);
+                query.answered_by = (deadline, io.elapsed + limits.forward_timeout);
                 let message = ToReplica::Missing {
                     edge: place.0,
                     sessions: query.sessions.clone(),

@@ -305,7 +305,7 @@ impl<H: Hooks> Router<'_, H> {
         let time = io.elapsed.saturating_sub(takeover.began);
         io.out.push(Output::Count(Event::TakenOver(time)));
         self.engine.copies_taken_over(io);
-        self.keep_until_committed();
+        self.keep_until_committed(io);
         for former in takeover.replicas.former {
             self.report_safe(former, io);
         }
