@@ -295,3 +295,17 @@ fn a_message_that_has_a_row_for_a_backup_and_is_repeated_is_stored_once() {
         world.fault(leader_dies);
     });
 }
+
+#[test]
+fn a_message_that_waits_beside_its_repeat_when_its_session_ends_is_stored_once() {
+    next_session_gets_each_once(|world, _| {
+        let shard = world.shard_of(&full(ROMEO).bare());
+        world.administer(shard, Administer::Inspect(Inspect::KeepUnconfirmed(0)));
+        world.fault(Fault::Leader {
+            shard,
+            keep_messages: false,
+            keep_batches: true,
+        });
+        world.go_on();
+    });
+}

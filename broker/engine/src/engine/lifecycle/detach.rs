@@ -5,6 +5,7 @@
 //! undelivered stanzas are treated as for an unavailable resource (XEP-0198 §4). Messages are stored, and requests are
 //! answered with an error.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use prost::Message;
@@ -18,7 +19,7 @@ use crate::engine::session::{Drain, Item, QueueRow, Queued, Session, Stage, queu
 use crate::engine::stanzas::deliver::is_stored;
 use crate::engine::stanzas::executed::executed_key;
 use crate::engine::{Awake, BatchNo, Effect, Engine, Event, Hooks, Io, Output, Router, SessionIndex, Transaction};
-use crate::link::ToEdge;
+use crate::link::{Origin, ToEdge};
 use heronry_rows::{Key, Rows, Timestamp, Value, Write};
 use heronry_xmpp::jid::BareJid;
 use heronry_xmpp::sasl::is_anonymous;
@@ -279,6 +280,12 @@ impl Engine {
             // A backup or a split may have given rows to deliveries in flight that this leader has never seen.
             self.note_delivered(transaction, &account, queue.iter().map(|(_, row)| row.origin()), io);
         }
+        // A repeat may wait beside its original, since only their delivery would have dropped it.
+        let mut frames = BTreeSet::new();
+        let mut is_first = |origin| match origin {
+            Origin::Frame { session, frame } => frames.insert((session, frame)),
+            _ => true,
+        };
         let mut stored = false;
         for queued in under_way {
             if let Some(receipt) = queued.receipt {
@@ -287,14 +294,14 @@ impl Engine {
             // A stored message still has its row, and queue rows are handled below.
             if queued.row.is_some() {
                 stored = true;
-            } else if !queued.voided {
+            } else if !queued.voided && is_first(queued.delivery.origin) {
                 let stanza = queued.delivery.addressed(&session.full);
                 self.gone.drops(&session, &stanza);
                 stored |= self.left_over(transaction, &session, is_succeeded, &stanza, queued.delivery.at, io);
             }
         }
         for (key, row) in queue {
-            if let Some(stanza) = row.stanza() {
+            if let Some(stanza) = row.stanza().filter(|_| is_first(row.origin())) {
                 self.gone.drops(&session, &stanza);
                 stored |= self.left_over(transaction, &session, is_succeeded, &stanza, Timestamp(row.at), io);
             }
