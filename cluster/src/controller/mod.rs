@@ -10,6 +10,8 @@
 //! * A node that has lost the lead of a shard gets it back after `settle_after` at the earliest, even if it was reachable
 //!   all the time. It may be overloaded, and a hand-over discards the sessions that its successor is loading. Each time
 //!   that it loses the lead again while it stays reachable, it waits twice as long.
+//! * A new leader keeps its shard for `settle_after`, unless it is to lose its replica. Its devices have just waited
+//!   for it, and the sessions that still sleep have their second copy only at an earlier leader.
 //! * A node that drains gives away leaderships, then replicas, and has left when it has nothing.
 //! * When a cluster grows from one node to three, everything is replicated at once, without waiting for the nodes to
 //!   settle. Nodes that come before those have settled get their part, too; later ones get replicas when something
@@ -139,8 +141,8 @@ pub struct Progress {
 pub struct Controller {
     began: Instant,
     in_progress: BTreeMap<ShardId, InProgress>,
-    /// Who was last seen to lead each shard.
-    leaders: BTreeMap<ShardId, NodeId>,
+    /// Who was last seen to lead each shard, and since when.
+    leaders: BTreeMap<ShardId, (NodeId, Instant)>,
     /// Nodes that have lately lost the lead of a shard.
     deposed: BTreeMap<(ShardId, NodeId), Deposed>,
     /// When a shard was last seen to await its first placement.
@@ -188,7 +190,9 @@ impl Controller {
         let mut problem = problem(view, now);
         // Who has not been heard yet may be well.
         let has_heard_all = now >= self.began + view.map.settings().settle_after;
-        if let Some(first) = self.first_placement(view, &problem, now) {
+        let first = self.first_placement(view, &problem, now);
+        let is_first = first.is_some();
+        if let Some(first) = first {
             commands.extend(self.targets(view, &first));
             problem.nodes = first.nodes;
             // This controller stays, because the next would not know that the first placement is open.
@@ -216,6 +220,9 @@ impl Controller {
             }
         }
         self.pass_over_deposed(view, &mut problem, now);
+        if !is_first {
+            self.spare_new_leaders(view, &mut problem, now);
+        }
         let orders = self.orders(view, &problem, now);
         let commands = commands.into_iter().map(Action::Propose);
         commands.chain(orders.into_iter().map(Action::Order)).collect()
@@ -236,9 +243,9 @@ impl Controller {
     /// Lets former leaders count as not caught up for `settle_after` or longer, so that their shards are not handed back to them.
     fn pass_over_deposed(&mut self, view: &View<'_>, problem: &mut Problem, now: Instant) {
         for (shard, report) in &view.shards {
-            if let Some(former) = self.leaders.insert(*shard, report.leader)
-                && former != report.leader
-            {
+            let (former, _) = *self.leaders.entry(*shard).or_insert((report.leader, now));
+            if former != report.leader {
+                self.leaders.insert(*shard, (report.leader, now));
                 // A node that was away is not overloaded, and one that was not to lead has given the shard away.
                 let is_meant = (view.map.shards.get(shard)).is_some_and(|it| it.target.first() == Some(&former));
                 let has_stayed = |before: &&Deposed| {
@@ -257,6 +264,21 @@ impl Controller {
         for ((shard, node), deposed) in &self.deposed {
             if let Some(present) = problem.shards.get_mut(shard).filter(|_| now < until(deposed)) {
                 present.caught_up.remove(node);
+            }
+        }
+    }
+
+    /// Lets the preferred leader of a shard count as not caught up until another has led for `settle_after`.
+    fn spare_new_leaders(&self, view: &View<'_>, problem: &mut Problem, now: Instant) {
+        let settle_after = view.map.settings().settle_after;
+        for (shard, (leader, since)) in &self.leaders {
+            if now < *since + settle_after
+                && let Some((placement, present)) = view.map.shards.get(shard).zip(problem.shards.get_mut(shard))
+                && let Some(preferred) = placement.preferred_leader()
+                && placement.target.contains(leader)
+                && present.voters.contains(&preferred)
+            {
+                present.caught_up.remove(&preferred);
             }
         }
     }

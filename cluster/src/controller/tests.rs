@@ -439,6 +439,31 @@ fn a_reachable_node_that_loses_elections_waits_twice_as_long_each_time() {
 }
 
 #[test]
+fn a_shard_is_not_handed_on_while_its_new_leader_takes_over() {
+    for has_new_controller in [false, true] {
+        let mut colony = Colony::new(3, 4);
+        colony.settle().set("settle_after", "20s");
+        let (shard, voters) = (ShardId(0), colony.voters(0));
+        let former = colony.groups[&shard].leader;
+        let mut others = voters.into_iter().map(NodeId).filter(|node| *node != former);
+        let (interim, preferred) = (others.next().unwrap(), others.next().unwrap());
+        let target = vec![preferred, interim, former];
+        colony.command(&Command::SetShard { shard, target });
+        let group = colony.groups.get_mut(&shard).unwrap();
+        (group.leader, group.term) = (interim, group.term + 1);
+        if has_new_controller {
+            colony.controller = Controller::new(colony.now);
+        }
+        for second in 0..20 {
+            colony.tick();
+            assert_eq!(colony.groups[&shard].leader, interim, "{second}");
+        }
+        colony.settle().is_as_planned();
+        assert_ne!(colony.groups[&shard].leader, interim);
+    }
+}
+
+#[test]
 fn a_dead_node_is_replaced_after_a_time_when_that_is_set() {
     let mut colony = Colony::new(4, 8);
     colony.set("replace_after", "30m");

@@ -53,7 +53,8 @@ pub const SETTINGS: &[Setting] = &[
         name: "settle_after",
         default: "5s",
         doc: "How long a node must have been reachable before it is given replicas or leaderships. A leadership \
-              that it has lost returns no sooner. Shards that have only one replica do not wait.",
+              that it has lost returns no sooner, and a new leader keeps its shard as long. Shards that have only one \
+              replica do not wait.",
     },
     Setting {
         name: "replace_after",
