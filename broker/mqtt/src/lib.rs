@@ -69,6 +69,8 @@ pub enum Task {
     SendQueue(String),
     /// A publication is delivered to the subscribers that get it with QoS 0, or to those in a slice.
     DeliverOnce(Box<Deliver>, Option<std::sync::Arc<Slice>>, Option<link::Origin>),
+    /// The note of an effect is committed that a subscription has missed before its SUBACK.
+    OmissionNoted,
     /// The fan-out of this qualified topic goes on.
     NextSlice(String),
     /// The work with this ticket no longer holds up later work.

@@ -105,6 +105,7 @@ impl Service for MqttService<'_> {
             Task::DeliverOnce(deliver, slice, origin) => {
                 self.deliver_after_waiting(&deliver, slice.as_ref(), origin, io);
             }
+            Task::OmissionNoted => self.mqtt.sessions.omissions -= 1,
             Task::NextSlice(topic) => self.ask_for_slice(&topic, io),
             Task::LeaveLines(ticket) => self.leave_lines(ticket, io),
             Task::PauseLines => self.pause_lines(io),

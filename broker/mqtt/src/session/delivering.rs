@@ -151,6 +151,34 @@ impl MqttService<'_> {
         self.read_subscriptions(Wanted::first(&deliver.publication.topic, count), io);
     }
 
+    /// The keys and options of the subscriptions that match a publication; `None` if they are not [few](Whom::Few).
+    fn matching<'s>(&'s self, deliver: &'s Deliver, whom: Whom<'s>) -> Option<Vec<(&'s str, &'s Options)>> {
+        let (index, topic) = (self.mqtt.sessions.subscriptions.as_read(), &deliver.publication.topic);
+        match whom {
+            _ if deliver.is_for_members => Some(Vec::new()),
+            Whom::Few => index.matching_at_most(topic, self.slice_size()),
+            Whom::All => Some(index.matching(topic)),
+            Whom::Slice(slice) => Some(subscriptions_in(slice)),
+        }
+    }
+
+    /// Whether no subscription has to wait for its SUBACK before it gets such a publication.
+    fn may_open(&self, deliver: &Deliver) -> bool {
+        self.mqtt.sessions.opening.is_empty()
+            || deliver.readers.are_of_shadow
+            || deliver.publication.messages.iter().any(|message| message.retain)
+    }
+
+    /// Whether a subscription misses a publication because it has no SUBACK yet. A next leader would not know that, so
+    /// the effect has to be noted as done before the client gets a later one.
+    pub(super) fn omits_opening(&self, deliver: &Deliver, whom: Whom<'_>) -> bool {
+        let is_opening = |(key, _): &(&str, _)| self.mqtt.sessions.opening.contains_key(*key);
+        !self.may_open(deliver)
+            && self
+                .matching(deliver, whom)
+                .is_some_and(|all| all.iter().any(is_opening))
+    }
+
     /// The clients that get a publication; `None` if they are not [few](Whom::Few). A member of a group may be there
     /// more than once, in adjacent places.
     pub(super) fn recipients_of<'s>(
@@ -160,20 +188,8 @@ impl MqttService<'_> {
         io: &Io<'_>,
     ) -> Option<Vec<(&'s str, Recipient)>> {
         let (publication, sessions) = (&deliver.publication, &self.mqtt.sessions);
-        let may_open = sessions.opening.is_empty()
-            || deliver.readers.are_of_shadow
-            || publication.messages.iter().any(|message| message.retain);
-        let (index, may_be_queue) = (
-            sessions.subscriptions.as_read(),
-            unqualified(&publication.topic).starts_with('$'),
-        );
-        let matching = match whom {
-            _ if deliver.is_for_members => Vec::new(),
-            Whom::Few => index.matching_at_most(&publication.topic, self.slice_size())?,
-            Whom::All => index.matching(&publication.topic),
-            Whom::Slice(slice) => subscriptions_in(slice),
-        };
-        let subscriptions = matching.into_iter().filter_map(|(key, options)| {
+        let (may_open, may_be_queue) = (self.may_open(deliver), unqualified(&publication.topic).starts_with('$'));
+        let subscriptions = self.matching(deliver, whom)?.into_iter().filter_map(|(key, options)| {
             let client = split_at_byte(key, 0)?.1;
             let is_left_out = (options.no_local && client == publication.publisher)
                 || (!may_open && sessions.opening.contains_key(key))
@@ -413,6 +429,10 @@ impl MqttService<'_> {
     ) {
         let (done, publication) = (self.progress_of(source, io), &deliver.publication);
         self.read_recipients(&deliver, whom, io);
+        if self.omits_opening(&deliver, whom) {
+            self.mqtt.sessions.omissions += 1;
+            transaction.cause(Task::OmissionNoted);
+        }
         let mut recipients = self.recipients_of(&deliver, whom, io).unwrap_or_default();
         recipients.sort_by_key(|(client, _)| *client);
         let has_volatile = recipients.iter().any(|(_, recipient)| recipient.qos == 0);

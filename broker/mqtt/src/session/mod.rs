@@ -126,6 +126,8 @@ pub struct Sessions {
     /// New subscriptions before their SUBACK, as keys of `subscriptions`, and since when. They get only messages with
     /// RETAIN, so that no other comes before the retained value of its topic.
     opening: BTreeMap<Box<str>, Duration>,
+    /// The durable effects that such a subscription has missed, until their notes are committed. Later ones get rows meanwhile.
+    pub(crate) omissions: usize,
     /// Deliveries with QoS 0 and pages of retained values that wait for a commit. Later ones wait behind them.
     delayed: usize,
     /// The messages that are being delivered in slices, by qualified topic, and what waits for them.

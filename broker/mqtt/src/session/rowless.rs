@@ -49,7 +49,8 @@ impl Client {
 
 impl MqttService<'_> {
     /// Queues the message of a durable effect in memory. It needs rows instead if it has QoS 2, or some client gets it
-    /// twice, is away, has a backlog, or has to hand it on. So does a command that gets a receipt.
+    /// twice, is away, has a backlog, or has to hand it on. So does a command that gets a receipt, and a message that a new
+    /// subscription [misses](Self::omits_opening).
     pub(super) fn deliver_without_rows(
         &mut self,
         source: (ShardId, u64),
@@ -66,6 +67,8 @@ impl MqttService<'_> {
         };
         if recipients.windows(2).any(|pair| pair[0].0 == pair[1].0)
             || Attempt::of(&deliver.publication.commands).is_some()
+            || self.mqtt.sessions.omissions > 0
+            || self.omits_opening(deliver, whom)
         {
             return AtOnce::No;
         }

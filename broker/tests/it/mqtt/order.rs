@@ -384,6 +384,43 @@ fn a_further_filter_gets_nothing_older_than_its_client_has_had_although_a_next_l
 }
 
 #[test]
+fn a_message_that_a_filter_has_missed_before_its_suback_does_not_come_from_the_next_leader() {
+    let mut world = world();
+    let (topics, shard) = (world.topic_of_each_shard(), world.shard_of(&desk("ann").bare()));
+    let (far, third) = ((shard + 1) % 3, (shard + 2) % 3);
+    let user = USERS.iter().find(|user| world.shard_of(&desk(user).bare()) == far);
+    let publisher = world.client(&format!("{}/c", user.unwrap()));
+    world.publish(publisher, retained(&topics[third], "0"));
+    let (other, client) = (
+        world.subscriber("ann/other", "t/+", 1),
+        world.subscriber("ann/c", &topics[shard], 1),
+    );
+    // The SUBACK waits for the retained value, and the other's missing PUBACK keeps both messages in their outbox.
+    world.stall(Stall::Shard(third));
+    world.clients[other].is_stalled = true;
+    world.send_subscribe(client, "t/+", options(1), &[]);
+    world.drain();
+    world.publish(publisher, message(&topics[far], "1", 1));
+    world.publish(publisher, message(&topics[shard], "2", 1));
+    assert_eq!(numbers(&world.got(client)), [2]);
+    world.stall(Stall::Shard(far));
+    world.fault(Fault::Leader {
+        shard,
+        keep_messages: false,
+        keep_batches: true,
+    });
+    world.leave_silently(client);
+    assert!(world.reconnect(client));
+    world.clients[other].is_stalled = false;
+    world.go_on();
+    world.calm();
+    world.publish(publisher, message(&topics[far], "3", 1));
+    let mut got = numbers(&world.got(client));
+    got.retain(|number| ![0, 2].contains(number));
+    assert_eq!(got, [3]);
+}
+
+#[test]
 fn a_repeated_frame_does_not_follow_the_newer_retained_value() {
     for steps in 0..30 {
         let mut world = world_of(Topology::Apart, steps);
