@@ -356,10 +356,11 @@ impl<H: Hooks> Router<'_, H> {
             }
             ToReplica::Attach {
                 sessions,
+                asleep,
                 last,
                 knowledge,
             } if term == self.engine.term => {
-                self.attached_by_replica((replica, knowledge), sessions, last);
+                self.attached_by_replica((replica, knowledge), sessions, asleep, last);
             }
             ToReplica::Copies { tenure, message } => self.engine.copy_message(replica, term, tenure, message, io),
             ToReplica::UnderWay { .. } | ToReplica::Safe | ToReplica::Missing { .. } | ToReplica::Attach { .. } => {
@@ -530,8 +531,8 @@ impl<H: Hooks> Router<'_, H> {
     pub(super) fn forget(&mut self, io: &mut Io<'_>) {
         if !matches!(self.engine.role, Role::Following) {
             let sessions = std::mem::take(&mut self.engine.sessions);
-            let uncommitted = self.engine.pipeline.held();
-            self.engine.carried_over.keep(sessions, self.engine.term, uncommitted);
+            let (unfinished, uncommitted) = (self.engine.takeover.take(), self.engine.pipeline.held());
+            (self.engine.carried_over).keep(sessions, self.engine.term, unfinished, uncommitted);
         }
         self.engine.role = Role::Following;
         self.engine.loading = None;

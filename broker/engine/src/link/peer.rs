@@ -44,6 +44,8 @@ pub enum ToReplica {
     Attach {
         /// As their edge would have attached them.
         sessions: Vec<Attachment>,
+        /// The sessions that the sender has not woken in all of that term.
+        asleep: Vec<SessionId>,
         /// Nothing follows.
         last: bool,
         /// How the sender knows them.
@@ -58,13 +60,15 @@ pub enum ToReplica {
     },
 }
 
-/// How a replica knows the state of a session. The greater is the better.
+/// How a replica knows the state of a session. The greater is the better, unless it is outdated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Knowledge {
     /// The term that the state is of. Older programs do not say.
     pub term: Term,
     /// It is a copy that the replica holds, and not what the replica knew as the leader.
     pub is_copy: bool,
+    /// Another replica may have led since. The state counts only if the session has slept through that term.
+    pub is_outdated: bool,
 }
 
 /// Stanzas from devices to a session that counted as safe because a leader and the session's edge had them.

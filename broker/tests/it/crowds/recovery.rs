@@ -250,6 +250,7 @@ fn the_sessions_that_a_former_leader_is_asked_about_are_listed_in_slices() {
         let (sessions, knowledge) = (Vec::new(), Default::default());
         let answer = ToReplica::Attach {
             sessions,
+            asleep: Vec::new(),
             last,
             knowledge,
         };

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::promises::{BEFORE_ENABLED, balcony, balcony_at_once, check_resumed, looking_away};
-use crate::mqtt::faults::node_dies;
+use crate::mqtt::faults::{node_dies, take_steps};
 use crate::world::World;
 use crate::xmpp::rooms::{device, say, use_actors};
 use heronry_broker::levels;
@@ -339,6 +339,33 @@ fn idle_sessions_outlive_the_machine_that_has_just_taken_their_shard_over() {
         heard.extend(world.quiet());
         check_heard(&world, &heard, &[1], &format!("after {steps} steps"));
     }
+}
+
+#[test]
+fn idle_sessions_outlive_a_machine_that_has_got_their_shard_in_the_takeover_of_another() {
+    let mut cases = 0;
+    for seed in 0..160 {
+        let (mut world, mut draw) = (crowd(Topology::Together, seed), Seed::new(seed));
+        world.configure(|config| config.recovery_slice = 1);
+        let shard = world.shard_of(&device(2).bare());
+        while world.node_of_leader(shard) == 0 {
+            world.fault(hand_over(shard, true));
+            world.quiet();
+        }
+        for _ in 0..2 {
+            world.fault(hand_over(shard, true));
+            take_steps(&mut world, &mut draw, 40);
+        }
+        if world.node_of_leader(shard) == 0 {
+            cases += 1;
+            world.fault(death(0, draw.below(4)));
+            let mut heard = resume_all(&mut world);
+            speak(&mut world, 0, 1, 10);
+            heard.extend(world.quiet());
+            check_heard(&world, &heard, &[1], &format!("seed {seed}"));
+        }
+    }
+    assert!(cases >= 20, "{cases}");
 }
 
 #[test]

@@ -106,15 +106,19 @@ fn to_replica(message: proto::ToReplica) -> Read<ToReplica> {
             tenure: missing.tenure,
         },
         Some(to_replica::Message::Attach(attach)) => ToReplica::Attach {
-            sessions: attach.sessions.into_iter().map(attachment).collect::<Read<_>>()?,
-            last: attach.last,
             knowledge: Knowledge {
                 term: Term {
                     term: attach.term,
                     round: attach.round,
                 },
                 is_copy: attach.is_copy,
+                is_outdated: !attach.outdated.is_empty(),
             },
+            sessions: (attach.sessions.into_iter().chain(attach.outdated))
+                .map(attachment)
+                .collect::<Read<_>>()?,
+            asleep: (attach.asleep.into_iter().map(|id| session(Some(id)))).collect::<Read<_>>()?,
+            last: attach.last,
         },
         Some(to_replica::Message::Copies(copies)) => super::copies::decode(copies)?,
         None => return no("a message of an unknown kind to a replica"),

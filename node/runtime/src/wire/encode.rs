@@ -90,15 +90,22 @@ fn to_replica(message: &ToReplica) -> proto::ToReplica {
         }),
         ToReplica::Attach {
             sessions,
+            asleep,
             last,
             knowledge,
-        } => to_replica::Message::Attach(to_replica::Attach {
-            sessions: sessions.iter().map(attachment).collect(),
-            last: *last,
-            term: knowledge.term.term,
-            round: knowledge.term.round,
-            is_copy: knowledge.is_copy,
-        }),
+        } => {
+            // An older program must not take outdated states for current ones.
+            let (sessions, outdated) = sessions.iter().map(attachment).partition(|_| !knowledge.is_outdated);
+            to_replica::Message::Attach(to_replica::Attach {
+                sessions,
+                outdated,
+                asleep: asleep.iter().copied().map(session_of).collect(),
+                last: *last,
+                term: knowledge.term.term,
+                round: knowledge.term.round,
+                is_copy: knowledge.is_copy,
+            })
+        }
         ToReplica::Copies { tenure, message } => to_replica::Message::Copies(copies::encode(*tenure, message)),
     };
     proto::ToReplica { message: Some(message) }

@@ -625,16 +625,23 @@ fn to_replica() -> impl Strategy<Value = ToReplica> {
                 last,
                 tenure
             }),
-        (vec(attachment(), 0..3), any::<(bool, u64, u32, bool)>()).prop_map(
-            |(sessions, (last, term, round, is_copy))| ToReplica::Attach {
-                sessions,
-                last,
-                knowledge: Knowledge {
-                    term: Term { term, round },
-                    is_copy
+        (
+            vec(attachment(), 0..3),
+            vec(session(), 0..3),
+            any::<(bool, u64, u32, bool, bool)>()
+        )
+            .prop_map(
+                |(sessions, asleep, (last, term, round, is_copy, is_outdated))| ToReplica::Attach {
+                    knowledge: Knowledge {
+                        term: Term { term, round },
+                        is_copy,
+                        is_outdated: is_outdated && !sessions.is_empty()
+                    },
+                    sessions,
+                    asleep,
+                    last
                 }
-            }
-        ),
+            ),
         (any::<u64>(), copy_message()).prop_map(|(tenure, message)| ToReplica::Copies { tenure, message }),
     ]
 }

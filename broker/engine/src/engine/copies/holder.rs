@@ -221,7 +221,11 @@ impl HeldCopies {
         let latest = [(self.tenure, self.term), (self.offered.1, self.offered.0)];
         let mut tenures = latest.iter().chain(&self.earlier);
         let (_, term) = *tenures.find(|(known, _)| tenure != 0 && *known == tenure)?;
-        Some(Knowledge { term, is_copy: true })
+        Some(Knowledge {
+            term,
+            is_copy: true,
+            is_outdated: false,
+        })
     }
 
     fn get(&self, tenure: u64, session: SessionId, edge: EdgeId, conn: Conn) -> Option<&SessionCopy> {

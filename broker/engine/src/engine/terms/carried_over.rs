@@ -10,8 +10,9 @@
 //! The sessions are kept equally long: rows do not record a device's progress, and an edge that dies before it has
 //! attached cannot report it ([`former_leader`](super::former_leader)).
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 
+use super::waking::Takeover;
 use crate::engine::lifecycle::endings::{Ending, Subject};
 use crate::engine::session::{Queued, Session};
 use crate::engine::{
@@ -53,8 +54,20 @@ struct Round {
     led: Term,
     /// A node that may have led since, with its view. Only the sessions that were exposed there can be unchanged.
     interim: Option<(NodeId, FailureDomains)>,
+    /// Whether any session may have changed since, because several nodes have led, or one that made no copies.
+    is_outdated: bool,
+    /// Set in the last round, if that was a whole term and has not woken all sessions: those that it has ended.
+    ended: Option<HashSet<SessionId>>,
     /// The states in which sessions have left their connections without a commit, the last one first.
     left: HashMap<SessionId, Vec<(EdgeId, Attachment)>>,
+}
+
+impl Round {
+    /// Whether a later leader may have changed the sessions of an edge without making copies.
+    fn is_outdated_at(&self, edge: EdgeId) -> bool {
+        let is_apart = |(node, view): &(NodeId, FailureDomains)| edge.node != *node && !view.is_close(edge.node);
+        self.is_outdated || self.interim.as_ref().is_some_and(is_apart)
+    }
 }
 
 impl CarriedOver {
@@ -64,6 +77,7 @@ impl CarriedOver {
         &mut self,
         sessions: Sessions,
         led: Term,
+        unfinished: Option<Box<Takeover>>,
         uncommitted: impl DoubleEndedIterator<Item = &'s Effect>,
     ) {
         self.until = None;
@@ -87,13 +101,19 @@ impl CarriedOver {
                 _ => {}
             }
         }
+        if let Some(before) = self.rounds.front_mut() {
+            before.ended = None;
+        }
         self.rounds.push_front(Round {
             sessions,
             led,
             interim: None,
+            is_outdated: false,
+            ended: unfinished.filter(|_| led.round == 0).map(|takeover| takeover.ended),
             left,
         });
-        self.rounds.retain(|round| round.sessions.len() > 0);
+        self.rounds
+            .retain(|round| round.sessions.len() > 0 || round.ended.is_some());
         self.retired
             .extend(self.rounds.drain(ROUNDS_MAX.min(self.rounds.len())..));
     }
@@ -105,9 +125,6 @@ impl CarriedOver {
         let Some((round, session)) = rounds.find_map(|it| Some((it, it.sessions.get(it.sessions.find(id)?)?))) else {
             return Vec::new();
         };
-        if (round.interim.as_ref()).is_some_and(|(node, view)| edge.node != *node && !view.is_close(edge.node)) {
-            return Vec::new();
-        }
         let left = round.left.get(&id).into_iter().flatten();
         let mut states = Vec::from_iter(left.filter(|(at, _)| *at == edge).map(|(_, state)| state.clone()));
         if session.edge == edge && session.is_resumable() {
@@ -117,8 +134,19 @@ impl CarriedOver {
         }
         states.sort_by_key(|state| state.conn);
         states.dedup_by_key(|state| state.conn);
-        let (term, is_copy) = (round.led, false);
-        Vec::from_iter(states.into_iter().map(|state| (Knowledge { term, is_copy }, state)))
+        let knowledge = Knowledge {
+            term: round.led,
+            is_copy: false,
+            is_outdated: round.is_outdated_at(edge),
+        };
+        Vec::from_iter(states.into_iter().map(|state| (knowledge, state)))
+    }
+
+    /// The last term of this replica, if a session of that edge has slept through it. The state of the term before is then as
+    /// good as one of this term.
+    pub(crate) fn slept_through(&self, id: SessionId, edge: EdgeId) -> Option<Term> {
+        let round = self.rounds.front().filter(|round| !round.is_outdated_at(edge))?;
+        (!round.ended.as_ref()?.contains(&id) && round.sessions.find(id).is_none()).then_some(round.led)
     }
 
     /// This round has a session in memory, and its deliveries in flight too if it `is_described` by an attachment.
@@ -207,18 +235,15 @@ fn safe_without_row<'q>(under_way: impl Iterator<Item = &'q Queued>) -> Vec<Deli
 
 impl Engine {
     /// Another replica may have led, and then has newer state. Sessions that were exposed there have seen nothing without
-    /// a copy, so they stay. The next leader decides by [the holder's row](crate::engine::copies::HolderRow) whether they count.
+    /// a copy. The next leader decides by [the holder's row](crate::engine::copies::HolderRow) whether they count. The others count
+    /// only if they have [slept through](CarriedOver::slept_through) that replica's term.
     pub(crate) fn outdate_sessions(&mut self, successor: NodeId) {
         let view = self.may_copy().then(|| self.failure_domains.seen_from(successor));
-        let CarriedOver { rounds, retired, .. } = &mut self.carried_over;
-        for mut round in std::mem::take(rounds) {
+        for round in &mut self.carried_over.rounds {
             if round.interim.is_none() {
                 round.interim = view.clone().map(|view| (successor, view));
             }
-            match round.interim.as_ref().is_some_and(|(known, _)| *known == successor) {
-                true => rounds.push_back(round),
-                false => retired.push(round),
-            }
+            round.is_outdated |= round.interim.as_ref().is_none_or(|(known, _)| *known != successor);
         }
     }
 

@@ -3,7 +3,8 @@
 //! Rows record that a session exists, but not its device's progress. When the edge is gone, the next leader queries
 //! those replicas ([`ToReplica::Missing`]) before it takes the session up, so that no device receives a notification
 //! twice. A former leader has reported its deliveries in flight, and a row names the holder. One query is open at a time.
-//! A session that the holder lacks is asked for again, by the row before.
+//! A session that the holder lacks is asked for again, by the row before. A leader that has stepped down during its takeover
+//! names the sessions that it has not woken, and for those its predecessor's state counts.
 //!
 //! A former leader is awaited for `attach_timeout`, and the holder for `forward_timeout` or until its death. Each is awaited
 //! only once. The sessions that only a silent replica knew are given up, and it [hands in](super::carried_over) their messages later.
@@ -60,6 +61,9 @@ struct Query {
     /// The holder, once it has said that it has all copies of its tenure.
     holder: Option<EdgeId>,
     attached: HashMap<(SessionId, Conn), (Knowledge, Attachment)>,
+    outdated: HashMap<(SessionId, Conn), (Knowledge, Attachment)>,
+    /// The last term through which a session has slept.
+    asleep: HashMap<SessionId, Term>,
 }
 
 /// What the new leader's own replica knows of the sessions of one edge.
@@ -76,7 +80,8 @@ impl KnownHere<'_> {
     /// Whether no other replica can know the session better.
     fn has_current(&self, found: &Found) -> bool {
         let (edge, conn) = (found.edge(), found.conn());
-        let has_led_last = |(known, _): (Knowledge, _)| self.row.admits_state_of(known.term, false);
+        let has_led_last =
+            |(known, _): (Knowledge, _)| !known.is_outdated && self.row.admits_state_of(known.term, false);
         (self.is_holder && self.copies.has(self.row.tenure, found.id, edge, conn))
             || self.led(found).is_some_and(has_led_last)
     }
@@ -105,20 +110,28 @@ impl Query {
         };
         let known = [
             self.attached.remove(&(found.id, conn)),
+            self.outdated.remove(&(found.id, conn)),
             here.led(found),
             of_copies.zip(held),
         ];
         // A connection repeats a resumption whose answer it has missed, and that numbers the deliveries anew.
-        let is_outdated = |it: &Attachment| found.row.tenure != 0 && it.released < found.row.released;
-        let known = known.into_iter().flatten().filter(|(_, it)| !is_outdated(it));
-        match known.max_by_key(|(knowledge, _)| *knowledge) {
-            Some((newest, attachment)) if newest.is_copy || here.row.admits_state_of(newest.term, lacks_copy) => {
-                State::Known(Box::new(attachment))
-            }
-            _ if here.row.admits_row(&found.row, lacks_copy) => State::AsInRow,
-            _ if lacks_copy && here.row.before(edge).is_some() => State::Missing,
-            _ => State::Unknown,
+        let is_renumbered = |it: &Attachment| found.row.tenure != 0 && it.released < found.row.released;
+        let mut known = Vec::from_iter(known.into_iter().flatten().filter(|(_, it)| !is_renumbered(it)));
+        known.sort_by_key(|(knowledge, _)| (!knowledge.is_outdated, *knowledge));
+        let admits = |term| here.row.admits_state_of(term, lacks_copy);
+        if let Some((_, newest)) = known.pop_if(|(it, _)| !it.is_outdated && (it.is_copy || admits(it.term))) {
+            return State::Known(Box::new(newest));
         }
+        if here.row.admits_row(&found.row, lacks_copy) {
+            return State::AsInRow;
+        }
+        if lacks_copy && here.row.before(edge).is_some() {
+            return State::Missing;
+        }
+        let asleep = (self.asleep.remove(&found.id)).max(here.carried_over.slept_through(found.id, edge));
+        let has_lasted = |it: &Knowledge| asleep.is_some_and(|next| next.term == it.term.term + 1 && admits(next));
+        let lasted = known.into_iter().find(|(knowledge, _)| has_lasted(knowledge));
+        lasted.map_or(State::Unknown, |(_, attachment)| State::Known(Box::new(attachment)))
     }
 }
 
@@ -298,10 +311,11 @@ impl<H: Hooks> Router<'_, H> {
         last: bool,
         io: &mut Io<'_>,
     ) {
-        let mut answer = |known: Vec<Attachment>, knowledge, last| {
+        let mut answer = |known: Vec<Attachment>, mut asleep: Vec<SessionId>, knowledge, last| {
             let mut send = |sessions, last| {
                 let part = ToReplica::Attach {
                     sessions,
+                    asleep: std::mem::take(&mut asleep),
                     last,
                     knowledge,
                 };
@@ -321,17 +335,26 @@ impl<H: Hooks> Router<'_, H> {
         };
         let (copies, carried_over) = (&self.engine.held_copies, &self.engine.carried_over);
         if let Some(knowledge) = copies.knowledge_of(tenure) {
-            answer(copies.attachments(tenure, edge, missing), knowledge, false);
+            answer(copies.attachments(tenure, edge, missing), Vec::new(), knowledge, false);
         }
-        let mut led: BTreeMap<Knowledge, Vec<Attachment>> = BTreeMap::new();
-        for (knowledge, attachment) in missing.iter().flat_map(|it| carried_over.attachments(*it, edge)) {
-            led.entry(knowledge).or_default().push(attachment);
+        let mut led: BTreeMap<Knowledge, (Vec<Attachment>, Vec<SessionId>)> = BTreeMap::new();
+        for &session in missing {
+            for (knowledge, attachment) in carried_over.attachments(session, edge) {
+                led.entry(knowledge).or_default().0.push(attachment);
+            }
+            if let Some(term) = carried_over.slept_through(session, edge) {
+                let knowledge = Knowledge {
+                    term,
+                    ..Knowledge::default()
+                };
+                led.entry(knowledge).or_default().1.push(session);
+            }
         }
-        let (newest, of_newest) = led.pop_last().unwrap_or_default();
-        for (knowledge, attachments) in led {
-            answer(attachments, knowledge, false);
+        let (newest, (of_newest, asleep)) = led.pop_last().unwrap_or_default();
+        for (knowledge, (attachments, asleep)) in led {
+            answer(attachments, asleep, knowledge, false);
         }
-        answer(of_newest, newest, last);
+        answer(of_newest, asleep, newest, last);
     }
 
     /// Takes sessions that a replica attaches in place of their edge; `last` marks the end of its answer.
@@ -339,6 +362,7 @@ impl<H: Hooks> Router<'_, H> {
         &mut self,
         (replica, knowledge): (EdgeId, Knowledge),
         sessions: Vec<Attachment>,
+        asleep: Vec<SessionId>,
         last: bool,
     ) {
         let query = self.engine.takeover.as_mut().and_then(|it| it.replicas.query.as_mut());
@@ -348,11 +372,19 @@ impl<H: Hooks> Router<'_, H> {
         if knowledge.is_copy {
             query.holder = Some(replica);
         }
+        let known = match knowledge.is_outdated {
+            true => &mut query.outdated,
+            false => &mut query.attached,
+        };
         for attachment in sessions {
             let key = (attachment.session, attachment.conn);
-            if query.attached.get(&key).is_none_or(|(other, _)| *other <= knowledge) {
-                query.attached.insert(key, (knowledge, attachment));
+            if known.get(&key).is_none_or(|(other, _)| *other <= knowledge) {
+                known.insert(key, (knowledge, attachment));
             }
+        }
+        for session in asleep {
+            let term = query.asleep.entry(session).or_default();
+            *term = knowledge.term.max(*term);
         }
         if last {
             query.unanswered.remove(&replica);

@@ -65,7 +65,7 @@ pub(crate) struct Takeover {
     /// The table and the key at which the pass goes on in the first of them.
     cursor: Option<(Table, Key)>,
     /// Sessions that have ended in this term. An open transaction may not have deleted their rows yet.
-    ended: HashSet<SessionId>,
+    pub(super) ended: HashSet<SessionId>,
 }
 
 /// An account that has been named and is not awake yet.
