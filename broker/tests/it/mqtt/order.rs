@@ -402,7 +402,8 @@ fn a_message_that_a_filter_has_missed_before_its_suback_does_not_come_from_the_n
     world.drain();
     world.publish(publisher, message(&topics[far], "1", 1));
     world.publish(publisher, message(&topics[shard], "2", 1));
-    assert_eq!(numbers(&world.got(client)), [2]);
+    world.go_on();
+    assert_eq!(numbers(&world.got(client)), [2, 0]);
     world.stall(Stall::Shard(far));
     world.fault(Fault::Leader {
         shard,
