@@ -15,6 +15,7 @@ failover  Three cores behind edges, with the shipped time-outs. Each device has 
           subscribes below its name. Then 100 further devices publish 200 messages a second to 100 others, and a core gets SIGKILL.
 fleet     Three nodes have both roles. Devices with five topics each publish below their names with QoS 1, under access rules and with
           `keep = 0`, and one reader gets all. CPU is that of all nodes. The cluster of --old takes turns with this one.
+          The reader is at a node that does not lead its shard, and so are all clients in the saturated column.
 mqtt      CPU is for each delivered message. RabbitMQ has quorum queues, and so fsyncs before its PUBACK as Heronry does.
           pairs, window: each publisher has a topic and a subscriber, and one message in flight, or eight.
           fan-in: each publisher sends ten messages a second to its own topic, and one subscriber gets all.

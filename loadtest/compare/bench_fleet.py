@@ -11,7 +11,7 @@ import failover_fleet
 import runs
 from bench_cluster import REPLICAS
 from bench_tables import FAILED, Target, cell, latency
-from cluster import MQTT_PORT, Cluster
+from cluster import MQTT_PORT, Cluster, Node, shard_of
 from command import markdown, number
 from servers import FLEET_RULES, keep_nothing
 
@@ -23,26 +23,34 @@ RATES = 400, 1500, 0
 COST_TARGET, WAIT_TARGET = Target(0.6), Target(1.5)
 
 
+def readers_node(bench: "Bench", cluster: Cluster) -> Node:
+    """A node that does not lead the reader's shard, as two of three do not. At the leader each message would need three frames fewer,
+    so the clusters of two builds would differ by where their leaders happen to be."""
+    leader = cluster.leaders()[0][shard_of(f"u{bench.size.publishers}@localhost")]
+    return next(node for node in cluster.of(cluster.cores) if node.number != leader)
+
+
 def messages(bench: "Bench", cluster: Cluster, rate: int) -> dict[str, Any]:
     if not rate:
         return saturated(bench, cluster)
     publishers = bench.size.publishers
-    groups = {"devices": {"count": publishers, "publish": {"topic": "fleet/u{n}/{thing}", "things": 5, "rate": float(rate), "qos": 1}},
-              "reader": {"first": publishers, "subscribe": {"topic": "fleet/#"}}}
-    return cost(bench, cluster, "mqtt", groups, 5 * publishers / rate)
+    groups = {"devices": {"server": "nodes", "count": publishers, "publish": {"topic": "fleet/u{n}/{thing}", "things": 5, "rate": float(rate), "qos": 1}},
+              "reader": {"server": "one", "first": publishers, "subscribe": {"topic": "fleet/#"}}}
+    servers = {"nodes": runs.server(cluster.of(cluster.cores)), "one": runs.server([readers_node(bench, cluster)])}
+    return cost(bench, cluster, servers, groups, 5 * publishers / rate)
 
 
 def stanzas(bench: "Bench", cluster: Cluster, rate: int) -> dict[str, Any]:
     pair = {"count": bench.size.publishers // 2, "session": "persistent"}
     groups = {"senders": pair | {"publish": {"to": "receivers", "rate": float(rate)}}, "receivers": pair | {"user": f"u{{n+{pair['count']}}}"}}
-    return cost(bench, cluster, "xmpp", groups, bench.size.publishers / rate)
+    return cost(bench, cluster, {"nodes": runs.server(cluster.of(cluster.cores), "xmpp")}, groups, bench.size.publishers / rate)
 
 
-def cost(bench: "Bench", cluster: Cluster, protocol: str, groups: runs.Scenario, warm_up: float) -> dict[str, Any]:
+def cost(bench: "Bench", cluster: Cluster, servers: runs.Scenario, groups: runs.Scenario, warm_up: float) -> dict[str, Any]:
     nodes = cluster.of(cluster.cores)
     scenario: runs.Scenario = {
         "name": "fleet", "warmup": runs.duration(max(bench.size.warm_up, warm_up)), "duration": runs.duration(bench.rows.seconds), "drain": "60s",
-        "servers": {"nodes": runs.server(nodes, protocol)}, "thresholds": {"disconnects": 0, "delivered_per_second": "> 0"}, "groups": groups}
+        "servers": servers, "thresholds": {"disconnects": 0, "delivered_per_second": "> 0"}, "groups": groups}
     with runs.Run([bench.programs / "heronry-loadtest"], cluster.directory / "load", scenario, *runs.watching(node=nodes)) as run:
         run.release()
         outcome = run.outcome()
@@ -50,13 +58,13 @@ def cost(bench: "Bench", cluster: Cluster, protocol: str, groups: runs.Scenario,
 
 
 def saturated(bench: "Bench", cluster: Cluster) -> dict[str, Any]:
-    """All clients are at the first node. The CPU of the others is its figure for a message, by their shares of the whole run."""
-    first, before = cluster.nodes[1], cluster.cpu_seconds()
+    """All clients are at one node. The CPU of the others is its figure for a message, by their shares of the whole run."""
+    node, before = readers_node(bench, cluster), cluster.cpu_seconds()
     result = bench.loadtest(
         f"mqtt --qos 1 --wildcard --by-name --topics 5 --pairs {bench.size.publishers} --warm-up {bench.size.warm_up} --duration {bench.rows.seconds} "
-        f"--server {first.address}:{MQTT_PORT} --pid {first.pid} --password-template {command.PASSWORD}", pinned=False)
-    used = {node: seconds - before[node] for node, seconds in cluster.cpu_seconds().items()}
-    return {"cpu_us": result["server_cpu_us_per_message"] * sum(used.values()) / used[1], "delivery": result["latency"]}
+        f"--server {node.address}:{MQTT_PORT} --pid {node.pid} --password-template {command.PASSWORD}", pinned=False)
+    used = {core: seconds - before[core] for core, seconds in cluster.cpu_seconds().items()}
+    return {"cpu_us": result["server_cpu_us_per_message"] * sum(used.values()) / used[node.number], "delivery": result["latency"]}
 
 
 def messages_table(bench: "Bench") -> str:
