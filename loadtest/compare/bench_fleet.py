@@ -27,7 +27,8 @@ def readers_node(bench: "Bench", cluster: Cluster) -> Node:
     """A node that does not lead the reader's shard, as two of three do not. At the leader each message would need three frames fewer,
     so the clusters of two builds would differ by where their leaders happen to be."""
     leader = cluster.leaders()[0][shard_of(f"u{bench.size.publishers}@localhost")]
-    return next(node for node in cluster.of(cluster.cores) if node.number != leader)
+    others: list[Node] = [node for node in cluster.of(cluster.cores) if node.number != leader]
+    return others[0]
 
 
 def messages(bench: "Bench", cluster: Cluster, rate: int) -> dict[str, Any]:
