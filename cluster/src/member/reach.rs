@@ -111,6 +111,19 @@ impl Member {
         is_missed && self.connected(peer.node).is_none() && !self.0.groups.was_late() && !self.may_live(peer)
     }
 
+    /// Ends when neither this node nor a witness has heard a member for three seconds, and the member is not merely paused.
+    /// Until then it may serve clients, although it is not [alive](Self::is_alive): pings begin after it has joined.
+    pub async fn until_unheard(&self, node: NodeId) {
+        let is_unheard = || {
+            let is_missed = self.0.reach().missed_for(node, Instant::now()) >= CONFIRMED_AFTER;
+            let is_witnessed = self.0.reach().is_witnessed(node);
+            is_missed && !is_witnessed && !self.is_alive(node) && !self.0.is_slow(node)
+        };
+        while !is_unheard() {
+            sleep(LOOK_EVERY).await;
+        }
+    }
+
     /// The links that are cut, between any two members.
     pub fn cuts(&self) -> Vec<Cut> {
         self.0.reach().cuts(self.id().node, Instant::now())

@@ -219,7 +219,7 @@ pub trait Broker: Send + Sync + 'static {
         async { Err(not_here()) }
     }
 
-    /// Waits until all nodes that are alive have read the revoked certificates. The others do when they are back.
+    /// Waits until all nodes have read the revoked certificates. One that nobody hears does so when it is back.
     fn announce_revocations(&self) -> impl Future<Output = Result<(), BrokerError>> + Send {
         async { Err(not_here()) }
     }

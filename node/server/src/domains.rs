@@ -235,7 +235,7 @@ impl Accounts {
         Ok(row)
     }
 
-    /// Changes the map's mark, and waits until the nodes that are alive have read the domains.
+    /// Changes the map's mark, and waits until all nodes have read the domains, except for those that nobody hears.
     pub(super) async fn announce_domains(&self) -> Result<(), BrokerError> {
         let (member, mut mark) = (self.member()?, [0; 8]);
         SystemRandom.fill(&mut mark);
@@ -263,12 +263,11 @@ impl Accounts {
         if node == member.id().node {
             return self.read_domains().await;
         }
-        if !member.is_alive(node) {
-            return Ok(());
-        }
-        let answer = self
-            .ask(NodeId(node.0), FIRST_SHARD, Ask::Domains.encode(), READ_TIMEOUT)
-            .await;
+        let answer = tokio::select! {
+            biased;
+            () = member.until_unheard(node) => return Ok(()),
+            answer = self.ask(NodeId(node.0), FIRST_SHARD, Ask::Domains.encode(), READ_TIMEOUT) => answer,
+        };
         match answer {
             Ok(Answer::Administered(Administered::Done)) => Ok(()),
             _ => Err(BrokerError::Unavailable(format!(

@@ -172,6 +172,43 @@ fn a_domain_is_served_at_every_node_and_at_one_that_was_away() {
     });
 }
 
+/// Revoked certificates are announced in the same way.
+#[test]
+fn a_removal_is_answered_only_when_an_edge_knows_it_that_was_paused_or_is_cut_off() {
+    const EDGE: HostId = 4;
+    let stories: [fn(&mut World); 2] = [
+        |world| {
+            world.host(EDGE).stopped = Some(0);
+            remove_while_unheard(world, EDGE);
+        },
+        |world| {
+            world.network.cut(1, EDGE);
+            world.network.cut(EDGE, 1);
+            remove_while_unheard(world, EDGE);
+        },
+    ];
+    stories.into_iter().for_each(|story| play(APART, story));
+}
+
+/// Removes the domain at the first node while its pings to an edge fail, and lets a paused edge go on a little later.
+fn remove_while_unheard(world: &mut World, edge: HostId) {
+    let [asked, unheard] = [1, edge].map(|host| world.hosts[&host].node().expect("a node"));
+    let id = unheard.member().expect("a member").id().node;
+    world.until("its pings fail", |world| {
+        let _context = world.hosts[&1].runtime().expect("a process").enter();
+        !asked.member().expect("a member").is_alive(id)
+    });
+    let removal = world.hosts[&1].runtime().expect("a process").spawn(async move {
+        let change = DomainChange::to(DOMAIN, DomainState::Removing);
+        asked.broker.accounts.change_domain(change).await.expect("a removal");
+        unheard.broker.accounts.directory.served.contains(DOMAIN)
+    });
+    let later = world.now + 2000;
+    world.until("the pause is over", |world| world.now >= later);
+    world.host(edge).go_on();
+    assert!(!world.result("the removal is answered", removal), "the edge served it");
+}
+
 #[test]
 fn every_node_knows_the_usage_of_the_cluster_also_after_a_failover() {
     play(APART, |world| {

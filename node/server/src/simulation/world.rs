@@ -310,7 +310,7 @@ impl World {
         self.result(what, task)
     }
 
-    fn result<T>(&mut self, what: &str, task: tokio::task::JoinHandle<T>) -> T {
+    pub(super) fn result<T>(&mut self, what: &str, task: tokio::task::JoinHandle<T>) -> T {
         self.until(what, |_| task.is_finished());
         futures::FutureExt::now_or_never(task)
             .expect("it has ended")
