@@ -16,6 +16,7 @@ use std::time::Duration;
 use crate::sessions::repeats::command;
 use heronry_broker::link::mqtt::{Action, Connect, Disconnect, Filter, Filters, Message, Notice, Request};
 use heronry_broker::link::{Conn, EdgeId, Finding, NodeId, SessionId, ShardId, ToEdge, ToPeer, ToReplica, ToShard};
+use heronry_broker::rows::Counted;
 use heronry_broker::shard::{Account, Administer, Administered, Config, Io, Output, Shard};
 use heronry_broker::tables::{Table, account_key};
 use heronry_broker::testkit::{Actors, Disk, STEP_WORK_MAX, Seed, device_keys, probe, take_step};
@@ -39,7 +40,10 @@ const EDGE: EdgeId = EdgeId {
 struct Crowd {
     shard: Shard,
     fleet: String,
+    /// The edge of the connections that send next.
+    edge: EdgeId,
     disk: Disk,
+    rows_read: usize,
     seed: Seed,
     elapsed: Duration,
     /// The time of the last batch that is applied. The wall clock is never behind it.
@@ -80,7 +84,9 @@ impl Crowd {
         let mut crowd = Self {
             shard: Shard::new(ShardId(0), Arc::new(config)),
             fleet: "fleet".into(),
+            edge: EDGE,
             disk: Disk::default(),
+            rows_read: 0,
             seed: Seed::new(1),
             elapsed: Duration::ZERO,
             clock: 0,
@@ -100,15 +106,16 @@ impl Crowd {
     }
 
     fn step(&mut self, step: impl FnOnce(&mut Shard, &mut Io<'_>)) {
-        let mut out = Vec::new();
+        let (rows, mut out) = (Counted::new(&self.disk), Vec::new());
         let mut io = Io {
-            rows: &self.disk,
+            rows: &rows,
             now: Timestamp(self.clock.max(1_700_000_000_000_000 + self.elapsed.as_micros() as u64)),
             elapsed: self.elapsed,
             random: &mut self.seed,
             out: &mut out,
         };
         take_step(&mut self.shard, &mut io, step);
+        self.rows_read += rows.read();
         for output in out {
             match output {
                 Output::Propose { .. } | Output::Actor(_) | Output::Scan(_) | Output::Recover => {
@@ -197,7 +204,8 @@ impl Crowd {
     }
 
     fn send(&mut self, message: ToShard) {
-        self.step(|shard, io| shard.from_edge(EDGE, shard.term(), message, io));
+        let edge = self.edge;
+        self.step(|shard, io| shard.from_edge(edge, shard.term(), message, io));
     }
 
     fn administer(&mut self, request: Administer) {

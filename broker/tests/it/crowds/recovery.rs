@@ -25,6 +25,29 @@ fn a_client_of_a_dead_edge_that_returns_before_the_sweep_takes_over_nothing_and_
 }
 
 #[test]
+fn a_dead_core_costs_no_pass_through_the_clients_and_many_dead_edges_cost_two() {
+    let mut crowd = Crowd::new(false).with_clients();
+    let (version, process) = (crowd.account("fleet"), |start| EdgeId { start, ..EDGE });
+    for start in 2..=8 {
+        crowd.edge = process(start);
+        crowd.connect(CROWD + start, 0, version);
+        crowd.run();
+    }
+    let mut rows_read_for = |dead: &[u64]| {
+        crowd.rows_read = 0;
+        for start in dead {
+            crowd.step(|shard, io| shard.edge_died(process(*start), io));
+        }
+        crowd.run();
+        crowd.rows_read
+    };
+    let [core, one, six] = [&[9][..], &[2], &[3, 4, 5, 6, 7, 8]].map(&mut rows_read_for);
+    assert!(core < 10 && one > CROWD as usize, "{core} and {one}");
+    assert!(six < 3 * one, "{six} against {one}");
+    assert_eq!(crowd.counts(), (CROWD, 7));
+}
+
+#[test]
 fn the_connections_of_a_dead_edge_end_in_smaller_slices_while_commits_are_late() {
     let mut crowd = Crowd::new(false).with_clients();
     crowd.step(|shard, io| shard.edge_died(EDGE, io));

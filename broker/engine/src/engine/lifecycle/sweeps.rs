@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use super::endings::{Ending, Subject};
 use crate::engine::hooks::Clients;
+use crate::engine::mqtt_index::MqttIndex;
 use crate::engine::session::Session;
 use crate::engine::{Engine, Hooks, Io, Router};
 use crate::link::{Conn, EdgeId};
@@ -21,27 +22,46 @@ pub enum Lost {
     InheritedExcept(BTreeSet<EdgeId>),
 }
 
-/// A sweep under way.
+/// Lost connections, without those that their edge has named, or that have logged in since.
 #[derive(Debug)]
-pub struct Sweep {
+struct Loss {
     lost: Lost,
-    /// Connections that their edge has named, or that have logged in since the sweep began.
     spared: BTreeSet<(EdgeId, Conn)>,
+}
+
+/// A sweep. One is under way at a time, and the next one has all losses that come meanwhile.
+#[derive(Debug, Default)]
+pub struct Sweep {
+    losses: Vec<Loss>,
+    has_begun: bool,
     /// Where it goes on among the sessions of XMPP, unless it is through with them.
     next_session: Option<u32>,
     /// The same among MQTT clients.
     next_client: Option<String>,
 }
 
-impl Sweep {
-    /// Whether it ends a connection. One `is_inherited` if it is of MQTT and has not resumed in this term.
-    pub fn ends(&self, edge: EdgeId, conn: Conn, is_inherited: bool) -> bool {
+impl Loss {
+    fn ends(&self, edge: EdgeId, conn: Conn, is_inherited: bool) -> bool {
         let is_lost = match &self.lost {
             Lost::At(lost) => *lost == edge,
             Lost::InheritedAt(lost) => is_inherited && *lost == edge,
             Lost::InheritedExcept(edges) => is_inherited && !edges.contains(&edge),
         };
         is_lost && !self.spared.contains(&(edge, conn))
+    }
+
+    fn may_end_clients(&self, index: &MqttIndex<'_>) -> bool {
+        match self.lost {
+            Lost::At(edge) | Lost::InheritedAt(edge) => index.has_connections_at(edge),
+            Lost::InheritedExcept(_) => true,
+        }
+    }
+}
+
+impl Sweep {
+    /// Whether it ends a connection. One `is_inherited` if it is of MQTT and has not resumed in this term.
+    pub fn ends(&self, edge: EdgeId, conn: Conn, is_inherited: bool) -> bool {
+        self.losses.iter().any(|loss| loss.ends(edge, conn, is_inherited))
     }
 
     fn ending_of(&self, session: &Session) -> Option<(Subject, Ending)> {
@@ -54,12 +74,11 @@ impl Sweep {
 impl Engine {
     /// Begins a sweep, whose first slice comes with the next tick at the latest.
     pub fn begin_sweep(&mut self, lost: Lost, spared: BTreeSet<(EdgeId, Conn)>) {
-        self.sweeps.push_back(Sweep {
-            next_session: matches!(lost, Lost::At(_)).then_some(0),
-            next_client: Some(String::new()),
-            lost,
-            spared,
-        });
+        let mut next = self.sweeps.pop_back_if(|it| !it.has_begun).unwrap_or_default();
+        next.next_session = next.next_session.or(matches!(lost, Lost::At(_)).then_some(0));
+        next.next_client = Some(String::new());
+        next.losses.push(Loss { lost, spared });
+        self.sweeps.push_back(next);
     }
 
     /// Asks for the next slice of a sweep, unless the endings of the last one wait for a commit. After a lull the tick asks.
@@ -71,8 +90,9 @@ impl Engine {
 
     /// A connection logs in: its edge is back, if it counted as dead.
     pub(crate) fn spare(&mut self, edge: EdgeId, conn: Conn) {
-        for sweep in self.sweeps.iter_mut().filter(|sweep| sweep.ends(edge, conn, false)) {
-            sweep.spared.insert((edge, conn));
+        let losses = self.sweeps.iter_mut().flat_map(|sweep| &mut sweep.losses);
+        for loss in losses.filter(|loss| loss.ends(edge, conn, false)) {
+            loss.spared.insert((edge, conn));
         }
     }
 }
@@ -83,6 +103,12 @@ impl<H: Hooks> Router<'_, H> {
         let Some(mut sweep) = self.engine.sweeps.pop_front_if(|_| !self.engine.overload.is_in_lull) else {
             return;
         };
+        if !std::mem::replace(&mut sweep.has_begun, true) {
+            // A node that is only a core has held none.
+            let index = self.engine.mqtt_index(io.rows);
+            let may_end_clients = sweep.losses.iter().any(|loss| loss.may_end_clients(&index));
+            sweep.next_client.take_if(|_| !may_end_clients);
+        }
         let slice = self.engine.overload.pace.slice(self.engine.config.recovery_slice);
         if let Some(from) = sweep.next_client.take() {
             sweep.next_client = self.clients().sweep(&sweep, &from, slice, io);
@@ -109,6 +135,7 @@ impl<H: Hooks> Router<'_, H> {
         let sweeps = std::mem::take(&mut self.engine.sweeps);
         for sweep in &sweeps {
             match subject {
+                Subject::Client(_) if sweep.next_client.is_none() => {}
                 Subject::Client(name) => drop(self.clients().sweep(sweep, name, 1, io)),
                 Subject::Session(id) => {
                     let sessions = &self.engine.sessions;

@@ -152,6 +152,12 @@ impl<'a> MqttIndex<'a> {
         edges
     }
 
+    /// Whether any session names this edge as holding its connection.
+    pub fn has_connections_at(&self, edge: EdgeId) -> bool {
+        let prefix = self.prefix(Kind::OfEdge, &[&pair(edge.node.0, edge.start)]);
+        self.first(&prefix, &prefix).is_some()
+    }
+
     /// When the newest connection began that has a will with this digest.
     pub fn last_arrival(&self, digest: u64) -> Option<u64> {
         let prefix = self.prefix(Kind::Arrival, &[&digest.to_be_bytes()]);
