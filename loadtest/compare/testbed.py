@@ -38,6 +38,7 @@ WITH_US = ["setpriv", "--pdeathsig", "KILL"]
 LAUNCHER = ["chrt", "--batch", "0", *WITH_US]
 # A core that waits a second for a processor loses its leases, which would not happen on a machine of its own.
 NICENESS, NICENESS_MAX = 5, 15
+COMPACTION_THREADS = "rocksdb:low"
 BEHIND_CORES = [*LAUNCHER, "nice", "-n", str(NICENESS)]
 START_SECONDS, PROGRESS_SECONDS, POLL_SECONDS = 300, 10, 0.25
 EDGES_STARTED_AT_ONCE = 4
@@ -208,12 +209,14 @@ class Testbed:
         self.wait("the new cores' share", self.is_placed)
 
     def favour_cores(self) -> None:
-        """Lowers the priority of edges and generators by their number. A hundred that are busy at once would leave a core 5 % of a processor."""
+        """Lowers the priority of edges and generators by their number. A hundred that are busy at once would leave a core 5 % of a processor.
+        The cores' compactions are not favoured: no device waits for them, and they would starve the edges."""
         niceness = os.getpriority(os.PRIO_PROCESS, 0) + min(NICENESS + len(self.edges) // 5, NICENESS_MAX)
-        for process in self.processes([*self.edges, *self.runs]):
-            for thread in os.listdir(f"/proc/{process.pid}/task"):
-                with suppress(ProcessLookupError):
-                    os.setpriority(os.PRIO_PROCESS, int(thread), niceness)
+        for owners, name in ([*self.edges, *self.runs], ""), (self.cores, COMPACTION_THREADS):
+            for thread in (it for process in self.processes(owners) for it in Path(f"/proc/{process.pid}/task").iterdir()):
+                with suppress(ProcessLookupError, FileNotFoundError):
+                    if (thread / "comm").read_text().startswith(name):
+                        os.setpriority(os.PRIO_PROCESS, int(thread.name), niceness)
 
     def kill_core(self, core: Node) -> None:
         self.say(f"kill -9: core {core.number}")
