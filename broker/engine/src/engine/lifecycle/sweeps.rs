@@ -75,7 +75,9 @@ impl Engine {
     /// Begins a sweep, whose first slice comes with the next tick at the latest.
     pub fn begin_sweep(&mut self, lost: Lost, spared: BTreeSet<(EdgeId, Conn)>) {
         let mut next = self.sweeps.pop_back_if(|it| !it.has_begun).unwrap_or_default();
-        next.next_session = next.next_session.or(matches!(lost, Lost::At(_)).then_some(0));
+        if matches!(lost, Lost::At(_)) {
+            next.next_session = Some(0);
+        }
         next.next_client = Some(String::new());
         next.losses.push(Loss { lost, spared });
         self.sweeps.push_back(next);
