@@ -17,6 +17,8 @@ from failover_fleet import PER_EDGE, idle_group
 from servers import keep_nothing
 
 STARTS, SETTLE_SECONDS, RETRY_SECONDS = 3, 5, 0.002
+# A closed socket keeps its local port for a minute, but only towards one listener. Binding to other sources would search all ports each time.
+PORTS = MQTT_PORT, *range(MQTT_PORT + 10, MQTT_PORT + 25)
 
 
 @dataclass
@@ -60,15 +62,16 @@ def start(node: Node) -> float:
 def measure(program: Path, load_tool: Path, steps: Sequence[int], settings: dict[str, str]) -> Iterator[Stored]:
     """Fills one node up to each of these numbers of sessions. The accounts of a step are imported with it."""
     with Cluster(program, cores=(1,), edges=(1,), settings=settings, mqtt=True) as cluster:
-        cluster.start()
         node, stored, accounts = cluster.nodes[1], 0, 0
+        addresses = [f"{node.address}:{port}" for port in PORTS]
+        server = runs.server([node]) | {"addresses": addresses}
+        node.flags = [f"gateway.mqtt.listen={','.join(addresses)}" if flag.startswith("gateway.mqtt.listen=") else flag for flag in node.flags]
+        cluster.start()
         keep_nothing(program, cluster.directory, node.flags)
         for sessions in steps:
             cluster.create_accounts(max(sessions, 1) - accounts, command.PASSWORD, first=accounts)
             accounts = max(sessions, 1)
             for first in range(stored, sessions, PER_EDGE):
-                # The ports of closed sockets stay in use for a minute, so each part has its own address.
-                server = runs.server([node]) | {"sources": [f"{cluster.network}.{2 + first // PER_EDGE % 250}"]}
                 scenario = {"name": "stored", "warmup": "0s", "duration": "1ms", "servers": {"mqtt": server},
                             "groups": {"devices": idle_group(min(PER_EDGE, sessions - first), first, "mqtt")}}
                 with runs.Run([load_tool], cluster.directory / "stored", scenario) as run:
