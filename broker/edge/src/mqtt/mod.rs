@@ -7,6 +7,7 @@
 mod aliases;
 mod deliveries;
 mod gateway;
+mod last_words;
 mod limits;
 mod listener;
 mod login;
@@ -22,6 +23,7 @@ mod writer;
 use std::sync::Arc;
 use std::time::Duration;
 
+use self::last_words::{LastWords, is_outage};
 pub use self::listener::{Anonymous, Listener};
 use self::login::Login;
 use self::session::Session;
@@ -111,6 +113,7 @@ pub(super) struct Client {
     framer: Framer,
     writer: Writer,
     phase: Phase,
+    last_words: LastWords,
 }
 
 enum Phase {
@@ -172,6 +175,7 @@ impl Connection {
                 framer: Framer::default(),
                 writer: Writer::default(),
                 phase: Phase::Login(Box::new(Login::new(tls, now))),
+                last_words: LastWords::default(),
             })),
         }
     }
@@ -206,6 +210,12 @@ impl Connection {
             return true;
         }
         false
+    }
+
+    /// Whether the device is read until its input ends, even after [`Output::Close`] or a failed write. It has a session,
+    /// or a will that its DISCONNECT would discard.
+    pub fn listens(&self) -> bool {
+        self.is_bound() || matches!(&self.state, State::Mqtt(client) if client.awaits_last_words())
     }
 
     /// The number of MQTT packets other than PUBLISH that were written since the last call.
@@ -281,7 +291,7 @@ impl Client {
     pub(super) fn wants_input(&self) -> bool {
         match &self.phase {
             Phase::Login(login) => login.wants_input(),
-            _ => self.is_connected() && self.session().is_some_and(Session::has_room),
+            _ => (self.is_connected() && self.session().is_some_and(Session::has_room)) || self.awaits_last_words(),
         }
     }
 
@@ -301,6 +311,10 @@ impl Client {
             }
             Err(_) => None,
         };
+        if self.awaits_last_words() {
+            self.take_last_word(frame, io);
+            return size;
+        }
         self.step(io, |phase, cx| match phase {
             Phase::Login(login) => {
                 if let Some(session) = login.connect(frame?, cx)? {
@@ -336,24 +350,34 @@ impl Client {
             ToEdge::Credentials { credentials, .. } => self.log_in(io, |login, cx| login.credentials(*credentials, cx)),
             ToEdge::Admitted { answer, .. } => self.log_in(io, |login, cx| login.admitted(&answer, cx)),
             ToEdge::Mqtt { notice, .. } => match *notice {
-                Notice::Closed(code) => {
-                    let reason = u8::try_from(code).map_or(Reason::UNSPECIFIED_ERROR, Reason);
-                    let limit = limits::behind_refused_connect(reason).filter(|_| !self.is_connected());
-                    self.writer
-                        .fail(heronry_broker_engine::quotas::Quota::for_client(reason), limit, io);
-                    let goes_on = match self.parts(io) {
-                        (Phase::Session(session), mut cx) => {
-                            reason != Reason::SUCCESS && session.insist_on_end(&mut cx)
-                        }
-                        _ => false,
-                    };
-                    if !goes_on {
-                        self.forget(io);
-                    }
-                }
+                Notice::Closed(code) => self.ended(u8::try_from(code).map_or(Reason::UNSPECIFIED_ERROR, Reason), io),
                 notice => self.in_session(io, |session, cx| session.notice(notice, cx)),
             },
             _ => {}
+        }
+    }
+
+    /// The shard has ended the connection, or with success confirms the edge's end.
+    fn ended(&mut self, reason: Reason, io: &mut Io<'_>) {
+        let limit = limits::behind_refused_connect(reason).filter(|_| !self.is_connected());
+        self.await_last_words(reason);
+        self.writer
+            .fail(heronry_broker_engine::quotas::Quota::for_client(reason), limit, io);
+        let last_words = self.last_words;
+        if last_words == LastWords::Heard {
+            self.last_words = LastWords::Ignored;
+        }
+        let goes_on = match (self.parts(io), last_words) {
+            ((Phase::Session(session), _), LastWords::Awaited) => {
+                session.end_is_confirmed();
+                true
+            }
+            (_, LastWords::Ignored) if reason == Reason::SUCCESS => false,
+            ((Phase::Session(session), mut cx), _) => session.insist_on_end(&mut cx),
+            _ => false,
+        };
+        if !goes_on {
+            self.forget(io);
         }
     }
 
@@ -407,12 +431,15 @@ impl Client {
 
     /// The socket is gone, or nothing more is read from it.
     pub(super) fn closed(&mut self, io: &mut Io<'_>) {
+        self.ignore_last_words(io);
         self.lose(Cause::SocketClosed, false, io);
     }
 
     fn lose(&mut self, cause: Cause, is_outage: bool, io: &mut Io<'_>) {
         self.writer.close(None, io);
-        self.framer = Framer::default();
+        if !self.awaits_last_words() {
+            self.framer = Framer::default();
+        }
         match self.parts(io) {
             (Phase::Login(_), _) => self.forget(io),
             (Phase::Session(session), mut cx) => session.lost(cause, is_outage, &mut cx),
@@ -455,7 +482,7 @@ impl Client {
         let limits = &self.config.edge.limits;
         match &self.phase {
             Phase::Login(login) => login.deadline(self.conn, limits),
-            _ => self.session()?.deadline(limits),
+            _ => self.session().filter(|_| !self.writer.is_closed())?.deadline(limits),
         }
     }
 
@@ -477,12 +504,19 @@ impl Client {
     }
 
     fn end(&mut self, reason: Reason, text: Option<&str>, io: &mut Io<'_>) {
+        if self.awaits_last_words() {
+            if !is_outage(reason) {
+                self.ignore_last_words(io);
+            }
+            return;
+        }
+        self.await_last_words(reason);
         self.writer.fail(reason, text, io);
-        let is_outage = matches!(
-            reason,
-            Reason::SERVER_SHUTTING_DOWN | Reason::SERVER_UNAVAILABLE | Reason::SERVER_BUSY | Reason::UNSPECIFIED_ERROR
+        self.lose(
+            Cause::of_reason(reason, text.unwrap_or_default()),
+            is_outage(reason),
+            io,
         );
-        self.lose(Cause::of_reason(reason, text.unwrap_or_default()), is_outage, io);
     }
 
     fn forget(&mut self, io: &mut Io<'_>) {

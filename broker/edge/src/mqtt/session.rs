@@ -10,7 +10,7 @@ use super::records::{self, Records};
 use super::renewal::{EXPIRED, Tenure};
 use super::requests::{Reply, Requests};
 use super::translate::{self, Incoming, Terms};
-use super::{Context, Event, UNREACHABLE};
+use super::{Config, Context, Event, UNREACHABLE};
 use crate::{EdgeLimits, outside};
 use heronry_broker_engine::devices::{Cause, Incident, IncidentKind};
 use heronry_broker_engine::levels;
@@ -289,6 +289,25 @@ impl Session {
             _ => return false,
         }
         true
+    }
+
+    /// Whether it has a will that a shard discards even after the end of the connection.
+    pub(super) fn may_discard_will_late(&self, config: &Config) -> bool {
+        self.has_will && config.edge.responder.feature_level.load(Ordering::Relaxed) >= levels::LATE_DISCONNECTS
+    }
+
+    /// DISCONNECT has come after the end. Returns whether the shard has yet to confirm an earlier end of this side.
+    pub(super) fn discard_will(&mut self, cx: &mut Context<'_, '_>) -> bool {
+        let earlier = self.transition.as_mut().and_then(|it| it.disconnect.as_mut());
+        let is_unconfirmed = earlier.map(|end| end.discard_will = true).is_some();
+        self.end(translate::disconnect(&Outcome::default()), cx);
+        is_unconfirmed
+    }
+
+    /// The shard has committed the end, so a next leader needs nothing of this connection.
+    pub(super) fn end_is_confirmed(&mut self) {
+        self.transition = None;
+        self.requests.give_up();
     }
 
     fn end(&mut self, disconnect: Disconnect, cx: &mut Context<'_, '_>) {
@@ -601,7 +620,7 @@ impl Session {
     }
 
     /// The end of the connection, while the shard has not confirmed it.
-    fn pending_disconnect(&self) -> Option<Disconnect> {
+    pub(super) fn pending_disconnect(&self) -> Option<Disconnect> {
         self.transition.as_ref()?.disconnect
     }
 
@@ -641,11 +660,9 @@ impl Session {
         applies.then(|| TENTH * self.heard.saturating_add(u32::from(self.keep_alive) * 15))
     }
 
+    /// Only a connection that lasts has one. An end is kept however long there is no leader, since the next one takes a
+    /// silent connection for an idle one.
     pub(super) fn deadline(&self, limits: &EdgeLimits) -> Option<Duration> {
-        if self.pending_disconnect().is_some() {
-            // However long there is no leader: the next one takes a silent connection for an idle one.
-            return None;
-        }
         let transition = self.transition.as_ref().map(|transition| transition.since);
         let waiting = transition.max(self.requests.waiting_since());
         let orphaned_at = waiting.map(|since| since + limits.orphan_timeout);

@@ -195,8 +195,7 @@ impl World {
                 }
                 edge::Output::Restart => socket.framer.restart(),
                 edge::Output::Close => {
-                    // A session's device is heard until it ends the stream, too.
-                    let listens = socket.connection.is_bound();
+                    let listens = socket.connection.listens();
                     let peer = if listens { socket.peer } else { socket.peer.take() };
                     if let Some((device, number)) = peer {
                         self.network

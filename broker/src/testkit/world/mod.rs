@@ -502,6 +502,7 @@ impl World {
                 {
                     socket.peer = None;
                 }
+                self.feed(place, conn);
                 self.with_connection(place, conn, |connection, io| connection.closed(io));
             }
             ((_, Party::Device(idle::IDLE)), _) => {}

@@ -28,6 +28,8 @@ pub enum Stall {
     Edge(EdgeId),
     /// The device with this number.
     Device(usize),
+    /// The MQTT client with this number.
+    Client(usize),
 }
 
 /// A client of MQTT.
@@ -184,6 +186,7 @@ impl World {
             Stall::Shard(shard) => Party::Shard(ShardId(shard as u16)),
             Stall::Edge(edge) => Party::Edge(edge),
             Stall::Device(device) => Party::Device(device),
+            Stall::Client(client) => Party::Device(FIRST_CLIENT + client),
         });
     }
 
@@ -192,6 +195,11 @@ impl World {
         for host in &mut self.hosts {
             host.shard.pass_over_edges(|it| it == edge);
         }
+    }
+
+    /// The connections that edges still keep, with or without a socket.
+    pub fn connections_at_edges(&self) -> usize {
+        self.edges.iter().flatten().map(|edge| edge.connections.len()).sum()
     }
 
     /// The rows that the actors of all shards have read.

@@ -365,6 +365,74 @@ fn a_disconnect_that_waits_at_an_edge_that_counts_as_dead_discards_the_will_when
     }
 }
 
+/// Outages that end the connection of a client, which does not hear of that yet.
+const CROSSING_OUTAGES: [fn(&mut World, usize); 2] = [
+    |world, _| edge_stops(world),
+    |world, device| {
+        world.cut_off_edge_of(device);
+        world.seconds_pass(5);
+        world.links_return();
+    },
+];
+
+#[test]
+fn a_disconnect_that_crosses_the_end_of_its_connection_discards_the_will_whenever_the_leader_fails() {
+    for (number, outage) in CROSSING_OUTAGES.into_iter().enumerate() {
+        for (steps, is_confirmed) in (0..20).flat_map(|steps| [(steps, false), (steps, true)]) {
+            let connect = [clean(), lasting(1000)][steps % 2].clone();
+            let (mut world, watcher, device) = watched(steps as u64, GRACE, connect);
+            world.stall(Stall::Client(device));
+            outage(&mut world, device);
+            if is_confirmed {
+                world.drain();
+            }
+            world.send_publish(device, message("t", "too late", 1));
+            world.mqtt_send(device, Packet::Disconnect(Outcome::default()));
+            world.go_on();
+            world.expect_fault(world.steps() + steps, world.bobs_leader_dies());
+            (0..2 * GRACE / 10).for_each(|_| world.sleep(10));
+            let wills = world.got(watcher).into_iter().filter(|it| it == "will gone").count();
+            assert_eq!(wills, 0, "outage {number}, {steps} steps, {is_confirmed}");
+            assert_eq!(world.connections_at_edges(), 1, "outage {number}, {steps} steps");
+        }
+    }
+}
+
+#[test]
+fn the_will_stays_if_a_crossing_disconnect_asks_for_it_or_none_comes() {
+    let with_will = Packet::Disconnect(Outcome {
+        reason: Reason::DISCONNECT_WITH_WILL,
+        ..Outcome::default()
+    });
+    for outage in CROSSING_OUTAGES {
+        for last_word in [with_will.clone(), Packet::PingReq] {
+            let (mut world, watcher, device) = watched(1, GRACE, clean());
+            world.stall(Stall::Client(device));
+            outage(&mut world, device);
+            world.drain();
+            world.mqtt_send(device, last_word);
+            world.go_on();
+            (0..2 * GRACE / 10).for_each(|_| world.sleep(10));
+            assert_eq!(world.got(watcher), ["will gone"]);
+            assert_eq!(world.connections_at_edges(), 1);
+        }
+    }
+}
+
+#[test]
+fn a_disconnect_behind_packets_that_are_held_back_discards_the_will() {
+    let (mut world, watcher, device) = watched(1, GRACE, clean());
+    world.cut_off_edge_of(device);
+    for _ in 0..2 * heronry_broker::link::mqtt::FRAMES_MAX {
+        world.send_publish(device, message("t", "unanswered", 1));
+    }
+    world.mqtt_send(device, Packet::Disconnect(Outcome::default()));
+    world.seconds_pass(5);
+    world.links_return();
+    (0..2 * GRACE / 10).for_each(|_| world.sleep(10));
+    assert_eq!(world.got(watcher), NOTHING);
+}
+
 #[test]
 fn a_repeated_connect_that_crosses_the_end_of_its_connection_leaves_no_will_behind() {
     let mut crossings = 0;

@@ -39,7 +39,7 @@ impl Task {
             }
         }
         let is_reset = matches!(broken, Some(ErrorKind::BrokenPipe | ErrorKind::ConnectionReset));
-        if is_reset && self.connection.is_mqtt() && self.connection.is_bound() {
+        if is_reset && self.awaits_disconnect() {
             // The client's DISCONNECT may be among what is not read yet. The end of the input follows it.
             self.taken += scratch.bytes.len() as u64;
             scratch.bytes.clear();
@@ -62,6 +62,11 @@ impl Task {
             self.step(scratch, |connection, io| connection.written(taken, io));
         }
         self.listens_less(context, self.unflushed || !scratch.bytes.is_empty());
+    }
+
+    /// Whether the input of an MQTT client is read to its end, although nothing can be written any more.
+    fn awaits_disconnect(&self) -> bool {
+        self.connection.is_mqtt() && self.connection.listens()
     }
 
     /// Whoever does not read is read slowly: what it makes others say to it would only pile up. It is never ignored,
@@ -97,12 +102,11 @@ impl Task {
         if scratch.bytes.is_empty() && !self.shut_down {
             match self.socket.poll_shutdown(context) {
                 Poll::Pending => return,
-                Poll::Ready(Ok(())) => self.shut_down = true,
-                Poll::Ready(Err(_)) => return self.gone(scratch),
+                Poll::Ready(Err(_)) if !self.awaits_disconnect() => return self.gone(scratch),
+                Poll::Ready(_) => self.shut_down = true,
             }
         }
-        // A session's device is listened to until it ends the stream, too.
-        let listens = self.connection.is_bound();
+        let listens = self.connection.listens();
         if !listens && !self.waits && self.is_silent(context, scratch) && (self.shut_down || scratch.bytes.is_empty()) {
             self.gone(scratch);
         }

@@ -230,3 +230,26 @@ fn a_restart_causes_no_will_of_a_client_that_is_back_in_time() {
         assert_eq!(lamp.payload(), status);
     }
 }
+
+#[test]
+fn a_disconnect_that_crosses_a_stop_discards_the_will() {
+    let (place, broker) = start(place().with(&["--set=gateway.mqtt.will_grace=1s"]));
+    let [mut leaving, lost] = ["leaving", "lost"].map(|id| {
+        let Packet::Connect(mut connect) = with_will(id) else {
+            unreachable!()
+        };
+        connect.will.as_mut().unwrap().topic = format!("status/{id}").as_str().into();
+        Raw::connected(&place, Packet::Connect(connect))
+    });
+    broker.signal("TERM");
+    assert_eq!(leaving.reason(), Some(Reason::SERVER_SHUTTING_DOWN));
+    drop(leaving.packets(&[Packet::Disconnect(heronry_mqtt::Outcome::default())]));
+    broker.wait().ok();
+    drop(lost);
+    let _broker = place.start();
+    // Both wills would be due at once.
+    assert_eq!(Raw::watcher(&place, "status/lost").payload(), "dead");
+    let mut watcher = Raw::watcher(&place, "status/leaving");
+    mosquitto(&place, "pub -q 1 -t status/leaving -m back");
+    assert_eq!(watcher.payload(), "back");
+}
