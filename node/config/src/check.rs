@@ -102,6 +102,12 @@ pub(super) fn values(config: &Config) -> Result<(), Problem> {
         let fits = name.len() <= heronry_cluster::map::TEXT_BYTES_MAX;
         require(fits, key, "must have at most 255 bytes")?;
     }
+    let machine = &config.peer.machine;
+    require(
+        machine.trim() == machine && !machine.contains(char::is_control),
+        "peer.machine",
+        "must have no control character, and no space at either end",
+    )?;
     for assignment in &config.peer.settings {
         if let Err(error) = heronry_cluster::map::Command::assignment(assignment) {
             return Err(("peer.settings", format!("cannot be used: {error}")));

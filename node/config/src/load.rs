@@ -713,6 +713,16 @@ mod tests {
     }
 
     #[test]
+    fn a_machine_has_no_name_that_only_looks_like_another() {
+        Loaded::load(&set(&["peer.machine=rack 1"])).unwrap();
+        for name in [" ", "host-1 ", "a\nb"] {
+            let (_directory, sources) = file(&format!("peer.machine = {name:?}"));
+            let sentence = sentence(&sources);
+            assert!(sentence.contains("no space at either end"), "{name:?}: {sentence}");
+        }
+    }
+
+    #[test]
     fn places_that_others_are_told_are_hosts_with_a_port() {
         for key in ["peer.advertise", "edge.advertise", "edge.advertise_tls"] {
             for place in ["a.example:5222", "192.0.2.1:1", "[2001:db8::1]:5222"] {
