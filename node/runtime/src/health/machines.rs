@@ -31,7 +31,7 @@ pub(super) fn warnings(cluster: &ClusterFacts) -> Vec<Warning> {
         risk: Risk::Majority,
         sentence: format!(
             "the death of machine {name} would cost the majority of {}, and acknowledged messages if its disks are lost too: \
-             run cores on more machines",
+             run cores on more machines, or correct peer.machine",
             in_words(shards, &cluster.shards)
         ),
     });
@@ -39,8 +39,8 @@ pub(super) fn warnings(cluster: &ClusterFacts) -> Vec<Warning> {
     let copies = copies.map(|(name, _)| Warning {
         risk: Risk::SecondCopy,
         sentence: format!(
-            "the death of machine {name} could cost acknowledged messages, because an edge and a core there count as \
-             apart: give them the same peer.zone"
+            "the death of machine {name} could cost acknowledged messages, because its nodes name different zones and \
+             so may hold both copies of a session: give them the same peer.zone, or correct peer.machine"
         ),
     });
     majorities.chain(copies).collect()

@@ -99,7 +99,7 @@ fn members(cluster: &ClusterFacts, verdict: &mut Verdict) {
             Life::Alive => continue,
             // It lives, and its link is named.
             _ if is_cut_off(node) => continue,
-            Life::Unwell => "takes no part although it is connected: look at `heronry status` there",
+            Life::Unwell => "takes no part although it is connected: it is paused, or `heronry status` there says why",
             Life::Dead => "does not answer: start it again, or evict it if it never comes back",
         };
         let sentence = format!("core node {node} at {} {remedy}", member.address);

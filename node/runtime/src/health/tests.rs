@@ -159,7 +159,7 @@ fn of_five_replicas_two_can_be_lost() {
         |facts| facts.turn(2, Life::Unwell),
         expect![[r#"
         degraded, ready
-        core node 0000000000000002 at 10.0.0.2:5269 takes no part although it is connected: look at `heronry status` there
+        core node 0000000000000002 at 10.0.0.2:5269 takes no part although it is connected: it is paused, or `heronry status` there says why
     "#]],
     );
 }
@@ -521,7 +521,7 @@ fn a_machine_with_a_majority_is_warned_of_although_the_cluster_is_healthy() {
     facts.shard(ShardId(1)).voters_due = 3;
     let verdict = judge(&facts);
     assert!(!verdict.is_degraded() && verdict.is_ready());
-    expect!["the death of machine m1 would cost the majority of shard 1, and acknowledged messages if its disks are lost too: run cores on more machines"]
+    expect!["the death of machine m1 would cost the majority of shard 1, and acknowledged messages if its disks are lost too: run cores on more machines, or correct peer.machine"]
         .assert_eq(&verdict.warning_sentences().join("\n"));
     facts.member(5).machine = "m1".to_owned();
     assert!(judge(&facts).warning_sentences()[0].contains("all 2 shards and the metadata group"));
