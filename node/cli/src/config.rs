@@ -13,8 +13,8 @@ use super::{ConfigurationArgs, Failure, printable, say};
 pub(super) enum ConfigCommand {
     /// Check a file and the certificates that it names, and whether this version can run with them
     Check {
-        /// The file
-        file: PathBuf,
+        /// The file, unless --config or `HERONRY_CONFIG` names it
+        file: Option<PathBuf>,
     },
     /// Print every key with its doc, default, value and where that came from, as TOML
     Show,
@@ -23,6 +23,8 @@ pub(super) enum ConfigCommand {
 pub(super) fn run(command: &ConfigCommand, args: &ConfigurationArgs) -> Result<(), Failure> {
     match command {
         ConfigCommand::Check { file } => {
+            let file = file.as_ref().or(args.config.as_ref());
+            let file = file.ok_or_else(|| Failure::usage("name the file: as FILE or with --config"))?;
             // The argument wins over the environment, as every flag does.
             let inherited = std::env::var_os("HERONRY_CONFIG").map(PathBuf::from);
             if args.config != inherited && args.config.as_ref().is_some_and(|other| other != file) {

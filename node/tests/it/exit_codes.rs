@@ -20,6 +20,7 @@ fn an_unknown_key_is_2_and_names_the_nearest_wherever_it_is_written() {
     for arguments in [
         &["run", "--config", file][..],
         &["config", "check", file],
+        &["config", "check", "--config", file],
         &["user", "list", "--config", file],
     ] {
         let ended = place.run(arguments);
