@@ -116,18 +116,24 @@ impl<S: Session> Life<S> {
     }
 
     /// Runs until the phase is [`Phase::Done`], or the task is aborted.
+    ///
+    /// A socket that the server has closed stays until the device's next turn to log in. Real devices close theirs with
+    /// their own processors. Here thousands would do so at once, with the processors that the surviving nodes need.
     pub(super) async fn run(mut self: Box<Self>) {
+        let mut socket: Option<Transport> = None;
         loop {
             poll_fn(|cx| self.poll_pause(cx)).await;
             if !self.is_in_storm {
                 self.device.permit = self.device.world.logins.clone().acquire_owned().await.ok();
             }
+            drop(socket.take());
             // A login needs some kilobytes, which an idle task is not to have.
             let connected = Box::pin(self.connect()).await;
             let ending = match connected {
-                Ok(transport) => self.serve(transport).await,
+                Ok(transport) => self.serve(socket.insert(transport)).await,
                 Err(setback) => Ending::Lost(setback),
             };
+            socket = socket.filter(|_| matches!(&ending, Ending::Lost(setback) if setback.is_closed));
             match ending {
                 Ending::Left => return,
                 Ending::Cut => self.stay_away(),
@@ -169,8 +175,8 @@ impl<S: Session> Life<S> {
         Ok(transport)
     }
 
-    fn serve(&mut self, mut transport: Transport) -> impl Future<Output = Ending> {
-        poll_fn(move |cx| match self.step(cx, &mut transport) {
+    fn serve(&mut self, transport: &mut Transport) -> impl Future<Output = Ending> {
+        poll_fn(move |cx| match self.step(cx, transport) {
             Ok(None) => Poll::Pending,
             Ok(Some(ending)) => Poll::Ready(ending),
             Err(setback) => Poll::Ready(Ending::Lost(setback)),

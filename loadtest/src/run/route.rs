@@ -44,6 +44,8 @@ pub(super) struct Route {
 pub(super) struct Setback {
     pub(super) cause: Cause,
     pub(super) text: String,
+    /// Whether the server has closed or reset the socket.
+    pub(super) is_closed: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -141,15 +143,21 @@ impl Setback {
         Self {
             cause,
             text: text.into(),
+            is_closed: false,
         }
     }
 }
 
 impl From<io::Error> for Setback {
     fn from(error: io::Error) -> Self {
-        match error.kind() {
-            io::ErrorKind::UnexpectedEof => Self::new(Cause::Broken, "the server closed the connection"),
-            _ => Self::new(Cause::Broken, format!("the connection was lost: {error}")),
+        use io::ErrorKind::{ConnectionReset, UnexpectedEof};
+        let text = match error.kind() {
+            UnexpectedEof => "the server closed the connection".to_owned(),
+            _ => format!("the connection was lost: {error}"),
+        };
+        Self {
+            is_closed: matches!(error.kind(), UnexpectedEof | ConnectionReset),
+            ..Self::new(Cause::Broken, text)
         }
     }
 }
