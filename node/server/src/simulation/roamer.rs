@@ -1,7 +1,7 @@
 //! A roaming MQTT client: a persistent session that connects at any edge, drops its connection now and then, and
 //! repeats what was not answered. It publishes bursts across topics with every QoS, and subscribes to retained counters
 //! while they change, to events while their topics are lent, and to an inbox below its own name. Now and then it
-//! subscribes to a new filter, a *call*, to which other clients publish as soon as the SUBACK has come. What it sees goes into the
+//! subscribes to new filters, *calls*, to which other clients publish as soon as the SUBACK has come. What it sees goes into the
 //! history.
 //!
 //! Clients that do all this seldom keep a connection through an outage, so most have a calmer [`Temper`].
@@ -21,7 +21,10 @@ use heronry_mqtt::{
     Ack, Connect, Packet, Property, Publish, QoS, RetainHandling, Subscribe, SubscriptionOptions, Version,
 };
 use heronry_xmpp::jid::BareJid;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep, sleep_until, timeout},
+};
 
 use super::{
     device::{Devices, PASSWORD, PATIENCE, PING_AFTER},
@@ -45,6 +48,9 @@ const UNANSWERED_MAX: usize = 12;
 /// Clients that only make and answer calls.
 const CALLERS: usize = 6;
 
+/// Calls in one SUBSCRIBE of a caller. With so many, an outage of any shard holds up the SUBACK.
+const CALLS: usize = 4;
+
 /// The most milliseconds from one action of a caller or a sleeper to its next.
 const DOZE_MAX: u64 = 3_000;
 
@@ -53,6 +59,13 @@ const SUBSCRIBE_ID: u16 = u16::MAX;
 
 /// The topic and the payload of a message.
 type Named = (String, Vec<u8>);
+
+/// The new topics of all clients that have a subscriber and no message yet.
+#[derive(Default)]
+struct Calls {
+    topics: Mutex<Vec<String>>,
+    made: Notify,
+}
 
 /// What a client does of its own accord. Clients are numbered in this order.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -92,10 +105,9 @@ struct Roamer {
     withheld: Vec<(u16, Named)>,
     /// The messages whose PUBACKs were withheld when a connection ended.
     owed: BTreeSet<Named>,
-    /// The new topics of all clients that have a subscriber and no message yet.
-    calls: Arc<Mutex<Vec<String>>>,
-    /// The filter that has no SUBACK yet.
-    subscribing: Option<String>,
+    calls: Arc<Calls>,
+    /// The filters that have no SUBACK yet.
+    subscribing: Vec<String>,
     /// Filters that it subscribes to later, the last one first.
     filters: Vec<String>,
     /// What it writes next.
@@ -149,7 +161,7 @@ pub(super) fn start(world: &mut World) {
             withheld: Vec::new(),
             owed: BTreeSet::new(),
             calls: Arc::clone(&calls),
-            subscribing,
+            subscribing: Vec::from_iter(subscribing),
             filters,
             out: Vec::new(),
             random,
@@ -205,10 +217,11 @@ impl Roamer {
                 settled.store(self.is_settled(), Ordering::Release);
             }
             link.write(&mut self.out).await?;
-            // Both are cancel safe.
+            // All are cancel safe.
             tokio::select! {
                 biased;
                 read = link.read() => packets = read?,
+                () = self.calls.made.notified(), if !self.devices.is_calm() => self.answer_calls(),
                 () = sleep_until(next) => {
                     next = self.next_action();
                     if heard.elapsed() > PATIENCE || !self.act(heard.elapsed()) {
@@ -229,7 +242,7 @@ impl Roamer {
     }
 
     fn is_settled(&self) -> bool {
-        let is_answered = self.unanswered.is_empty() && self.released.is_empty() && self.subscribing.is_none();
+        let is_answered = self.unanswered.is_empty() && self.released.is_empty() && self.subscribing.is_empty();
         self.devices.is_calm() && is_answered && self.withheld.is_empty()
     }
 
@@ -243,32 +256,39 @@ impl Roamer {
         if self.devices.is_calm() || self.temper == Temper::Sleeper {
             return true;
         }
-        let (own, calls) = (format!("call/{}/", self.name), Arc::clone(&self.calls));
-        for topic in calls
-            .lock()
-            .expect("a lock")
-            .extract_if(.., |topic| topic.starts_with(&own))
-        {
-            self.publish_new(topic, 1, false);
-        }
+        self.answer_calls();
         let is_busy = self.temper == Temper::Busy;
         if is_busy && self.unanswered.len() < UNANSWERED_MAX {
             self.burst();
         }
-        if self.subscribing.is_none() && self.random.bool() {
-            let publisher = match self.random.bool() {
-                true => "+".to_owned(),
-                false => format!("roamer{}", self.random.usize(..self.count + CALLERS)),
-            };
-            let call = format!("call/{publisher}/{}", self.random.u32(..));
-            self.subscribing = if !is_busy || self.random.bool() {
-                Some(call)
+        if self.subscribing.is_empty() && self.random.bool() {
+            self.subscribing = if !is_busy {
+                Vec::from_iter((0..CALLS).map(|_| self.new_call()))
+            } else if self.random.bool() {
+                vec![self.new_call()]
             } else {
-                self.filters.pop()
+                Vec::from_iter(self.filters.pop())
             };
             self.subscribe();
         }
         !is_busy || self.random.u8(..10) > 0
+    }
+
+    fn new_call(&mut self) -> String {
+        let publisher = match self.random.bool() {
+            true => "+".to_owned(),
+            false => format!("roamer{}", self.random.usize(..self.count + CALLERS)),
+        };
+        format!("call/{publisher}/{}", self.random.u32(..))
+    }
+
+    /// Publishes to the new topics that name this client.
+    fn answer_calls(&mut self) {
+        let (own, calls) = (format!("call/{}/", self.name), Arc::clone(&self.calls));
+        let mut topics = calls.topics.lock().expect("a lock");
+        for topic in topics.extract_if(.., |topic| topic.starts_with(&own)) {
+            self.publish_new(topic, 1, false);
+        }
     }
 
     /// Publishes a few messages, mostly with one QoS. A counter is a retained topic that always has the same QoS.
@@ -336,7 +356,7 @@ impl Roamer {
     }
 
     fn subscribe(&mut self) {
-        let Some(filter) = &self.subscribing else { return };
+        let Some(filter) = self.subscribing.first() else { return };
         // A SUBACK that waits for retained values would hide one that does not wait for its route.
         let retain_handling = match filter.starts_with("call/") {
             true => RetainHandling::Never,
@@ -349,7 +369,7 @@ impl Roamer {
         };
         self.out.push(Packet::Subscribe(Subscribe {
             id: SUBSCRIBE_ID,
-            filters: vec![(filter.as_str().into(), options)],
+            filters: Vec::from_iter(self.subscribing.iter().map(|it| (it.as_str().into(), options))),
             ..Subscribe::default()
         }));
     }
@@ -369,16 +389,11 @@ impl Roamer {
         match packet {
             Packet::ConnAck(_) => self.resume(),
             Packet::SubAck(ack) => {
-                let filter = self.subscribing.take().expect("a SUBSCRIBE");
-                match ack.reasons[0].is_error() {
-                    true => self.filters.push(filter),
-                    false => {
-                        if filter.starts_with("call/") {
-                            let callers = (self.count..self.count + CALLERS).filter(|_| self.random.bool());
-                            let topics = callers.map(|caller| filter.replace('+', &format!("roamer{caller}")));
-                            self.calls.lock().expect("a lock").extend(BTreeSet::from_iter(topics));
-                        }
-                        self.record(What::MqttSubscribed { filter });
+                assert_eq!(ack.reasons.len(), self.subscribing.len(), "{ack:?}");
+                for (filter, reason) in std::mem::take(&mut self.subscribing).into_iter().zip(ack.reasons) {
+                    match reason.is_error() {
+                        true => self.filters.push(filter),
+                        false => self.subscribed(filter),
                     }
                 }
             }
@@ -392,6 +407,16 @@ impl Roamer {
             Packet::PingResp | Packet::Disconnect(_) => {}
             other => panic!("{} has received {other:?}", self.name),
         }
+    }
+
+    fn subscribed(&mut self, filter: String) {
+        if filter.starts_with("call/") {
+            let callers = (self.count..self.count + CALLERS).filter(|_| self.random.bool());
+            let topics = BTreeSet::from_iter(callers.map(|caller| filter.replace('+', &format!("roamer{caller}"))));
+            self.calls.topics.lock().expect("a lock").extend(topics);
+            self.calls.made.notify_waiters();
+        }
+        self.record(What::MqttSubscribed { filter });
     }
 
     fn answered(&mut self, ack: &Ack) {
