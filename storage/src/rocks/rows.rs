@@ -61,7 +61,10 @@ impl Rows for RocksRows {
             while let Some((disk, value)) = iterator.item().filter(|_| rows.len() < limit) {
                 let key = key::row_key(disk).ok_or_else(|| RowsError("a row's key is malformed".to_owned()))?;
                 rows.push((key, Bytes::copy_from_slice(value)));
-                iterator.next();
+                // A step beyond the last row may have to pass many deleted ones.
+                if rows.len() < limit {
+                    iterator.next();
+                }
             }
             iterator.status().map_err(|failure| self.error(failure))?;
             Ok(rows)
@@ -91,7 +94,9 @@ impl Rows for RocksRows {
             while let Some((disk, value)) = iterator.item().filter(|_| rows.len() < limit) {
                 let key = key::row_key(disk).ok_or_else(|| RowsError("a row's key is malformed".to_owned()))?;
                 rows.push((key, Bytes::copy_from_slice(value)));
-                iterator.prev();
+                if rows.len() < limit {
+                    iterator.prev();
+                }
             }
             iterator.status().map_err(|failure| self.error(failure))?;
             Ok(rows)
