@@ -94,6 +94,9 @@ impl Shipper<'_> {
         if found.number >= expected || found.cluster != id || found.successor.is_some() {
             if !found.is_of_series(&self.head) {
                 (self.base, self.whole_base, self.retention) = (None, None, None);
+            } else if found.number != self.head.number && found != self.attempted {
+                // Another runner has written. If that begins a base, it deletes those that no head names yet.
+                (self.base, self.whole_base) = (None, None);
             }
             self.head = found;
             return Ok(());

@@ -49,7 +49,9 @@ pub(crate) struct Shipper<'c> {
     /// The first shard's note.
     progress: Progress,
     head: Head,
-    /// When that was last known to be the newest; `None`: it has to be read.
+    /// The head of the last segment that it has tried to write. The store may have that although it has reported an error.
+    attempted: Head,
+    /// When the head was last known to be the newest; `None`: it has to be read.
     checked: Option<Instant>,
     /// When objects were last listed, and how often.
     listed: (Instant, u64),
@@ -95,6 +97,7 @@ impl<'c> Shipper<'c> {
             store,
             progress,
             head: Head::default(),
+            attempted: Head::default(),
             checked: None,
             marker: Marker::default(),
             marked: 0,

@@ -130,6 +130,7 @@ impl Shipper<'_> {
         if !writes.is_empty() {
             head.last_change = head.number;
         }
+        self.attempted.clone_from(&head);
         self.store.append(&head, writes.into()).await?;
         (self.head, self.checked) = (head, Some(tokio::time::Instant::now()));
         Ok(())

@@ -321,6 +321,24 @@ fn the_times_without_marks_while_a_store_hangs_are_a_gap_although_no_write_is_mi
     );
 }
 
+/// A runner whose disk hangs does not learn that it has a successor, so two write by turns.
+#[test]
+fn two_runners_name_no_base_that_the_other_has_deleted() {
+    let often = |config: &mut Config| config.backup.base_interval = Duration::from_secs(1);
+    play(often, |site| {
+        for delay in [20, 200, 700] {
+            let (runner, now) = (site.runner(1), site.world.now);
+            site.backup.delay(delay);
+            site.world.host(runner).hung_disk = Some(now);
+            for round in 0..40 {
+                site.pass(250);
+                site.backup.check_cut(&site.backup.mark(None));
+                site.world.host(runner).hung_disk.take_if(|_| round == 24);
+            }
+        }
+    });
+}
+
 #[test]
 fn old_objects_are_deleted_and_the_kept_time_can_be_restored() {
     play(
