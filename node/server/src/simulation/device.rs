@@ -291,10 +291,28 @@ impl Device {
                 if let Over::Gone = over {
                     let _ = live.stream.shutdown().await;
                     self.ends();
+                    let _ = timeout(PATIENCE, self.read_errors(&mut live)).await;
                 }
                 return over;
             }
             self.settled.store(self.is_settled(&live), Ordering::Release);
+        }
+    }
+
+    /// Reads until the server has ended its stream too (RFC 6120 §4.4), and heeds only the errors for messages. The count in
+    /// `<resumed/>` precedes them.
+    async fn read_errors(&mut self, live: &mut Live) {
+        let mut buffer = BytesMut::new();
+        while let (Ok(1..), Phase::Online(prefixes)) = (live.stream.read_buf(&mut buffer).await, &live.phase) {
+            let bytes = buffer.split().freeze();
+            let mut input = &bytes[..];
+            while let Ok(Some(Frame::Element(bytes))) = live.framer.next(&mut input, &Limits::trusted()) {
+                if let Ok(Parsed::Stanza(stanza)) = Stanza::parse(bytes, &Limits::trusted(), prefixes)
+                    && stanza.kind == Kind::Message(MessageType::Error)
+                {
+                    self.stanza(&stanza, &mut Vec::new());
+                }
+            }
         }
     }
 
