@@ -497,7 +497,7 @@ def main(options: argparse.Namespace) -> bool:
     for bench.heronry, name in progress.complete:
         bench.table = name
         rounds = min((len(bench.rounds[it]) for it in bench.repeated.get(name, {})),
-                     default={"cluster": size.rounds, "fleet": size.rounds, "cluster-overload": size.overload_rounds}.get(name, 1))
+                     default={"cluster": size.rounds, "fleet": size.rounds, "stanzas": size.rounds, "cluster-overload": size.overload_rounds}.get(name, 1))
         beside = f", with mosquitto {Mosquitto().version()}" if name.startswith(("costs", "mqtt", "streams", "manual")) else ""
         if options.rabbitmq and name.startswith("mqtt"):
             beside += f" and RabbitMQ {RabbitMq(options.rabbitmq).version()}"
