@@ -33,6 +33,7 @@ impl EdgePart {
     /// An edge without listeners.
     pub(super) fn start(config: &Config, routing: &Routing) -> Result<Self, StartError> {
         let tls = Arc::new(Tls::load(config)?);
+        routing.router.refuse(tls.revoked.clone());
         let secret = secret(config.data())?;
         let mut unknown_users = UnknownUsers::new(&secret, &[]);
         if let Some(strongest) = config.auth.scram_hashes().into_iter().max() {

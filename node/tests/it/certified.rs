@@ -24,6 +24,7 @@ use crate::{
 };
 
 const EXTERNAL: &str = "<auth xmlns='urn:ietf:params:xml:ns:xmpp-sasl' mechanism='EXTERNAL'>=</auth>";
+const BIND: &str = "<iq id='bind' type='set'><bind xmlns='urn:ietf:params:xml:ns:xmpp-bind'/></iq>";
 
 /// One that vouches for clients, and its certificate.
 pub(crate) fn authority(name: &str) -> (Issuer<'static, KeyPair>, String) {
@@ -97,14 +98,15 @@ async fn session(broker: &Broker, config: &Arc<ClientConfig>) -> Option<Stranger
 }
 
 async fn session_at(at: SocketAddr, config: &Arc<ClientConfig>) -> Option<Stranger<TlsStream<TcpStream>>> {
-    const BIND: &str = "<iq id='bind' type='set'><bind xmlns='urn:ietf:params:xml:ns:xmpp-bind'/></iq>";
+    let mut device = authenticated_at(at, config).await?;
+    device.try_say(BIND).await.ok()?;
+    device.try_until("</iq>").await?;
+    Some(device)
+}
+
+async fn authenticated_at(at: SocketAddr, config: &Arc<ClientConfig>) -> Option<Stranger<TlsStream<TcpStream>>> {
     let mut device = Stranger::new(direct(at, config).await.ok()?);
-    for (said, heard) in [
-        (OPEN, FEATURES),
-        (EXTERNAL, "<success "),
-        (OPEN, FEATURES),
-        (BIND, "</iq>"),
-    ] {
+    for (said, heard) in [(OPEN, FEATURES), (EXTERNAL, "<success "), (OPEN, FEATURES)] {
         device.try_say(said).await.ok()?;
         device.try_until(heard).await?;
     }
@@ -165,11 +167,8 @@ async fn a_step_of_the_clock_of_a_lone_node_is_named_and_ends_no_certificate() {
     assert!(session_at((place.ip, 5223).into(), &juliet).await.is_some());
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_revocation_reaches_other_nodes_and_outlasts_a_restart_and_a_restore() {
-    let (files, (ours, pem)) = (tempfile::tempdir().unwrap(), authority("ours"));
-    let [ca, backup] = ["ca.pem", "backup"].map(|name| files.path().join(name).display().to_string());
-    std::fs::write(&ca, pem).unwrap();
+/// A core, its edge and a lone node, which trust the authority in this file.
+fn trusting(ca: &str) -> [Place; 3] {
     let [core, edge, copy] =
         [(); 3].map(|()| Place::new().with(&[&format!("--set=tls.client_ca={ca}"), "--set=limits.group.shards=2"]));
     let [seed, own] = [&core, &edge].map(|place| format!("{}:5269", place.ip));
@@ -179,6 +178,35 @@ async fn a_revocation_reaches_other_nodes_and_outlasts_a_restart_and_a_restore()
         &format!("--set=peer.listen={own}"),
         &format!("--set=peer.seeds={seed}"),
     ]);
+    [core, edge, copy]
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_revoked_certificate_gets_no_session_at_an_edge_that_the_command_has_not_waited_for() {
+    let (files, (ours, pem)) = (tempfile::tempdir().unwrap(), authority("ours"));
+    let ca = files.path().join("ca.pem").display().to_string();
+    std::fs::write(&ca, pem).unwrap();
+    let [core, edge, _] = trusting(&ca);
+    let (_core, paused, at) = (core.start(), edge.start(), (edge.ip, 5223).into());
+    core.run(&["user", "add", "juliet", "--password", "pw"]).ok();
+    let stolen = client(&ours, 1, vec![address("juliet@localhost")]);
+    let _first = session_at(at, &stolen).await.unwrap();
+    let mut thief = authenticated_at(at, &stolen).await.unwrap();
+
+    paused.signal("STOP");
+    core.run(&["certificate", "revoke", "juliet"]).ok();
+    thief.say(BIND).await;
+    paused.signal("CONT");
+    let heard = thief.until("is revoked").await;
+    assert!(!heard.contains("<jid>"), "{heard}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_revocation_reaches_other_nodes_and_outlasts_a_restart_and_a_restore() {
+    let (files, (ours, pem)) = (tempfile::tempdir().unwrap(), authority("ours"));
+    let [ca, backup] = ["ca.pem", "backup"].map(|name| files.path().join(name).display().to_string());
+    std::fs::write(&ca, pem).unwrap();
+    let [core, edge, copy] = trusting(&ca);
     let (_core, running, _copy) = (core.start(), edge.start(), copy.start());
     core.run(&["user", "add", "juliet", "--password", "pw"]).ok();
     let [stolen, renewed] = [1, 2].map(|serial| client(&ours, serial, vec![address("juliet@localhost")]));

@@ -73,6 +73,11 @@ impl RevokedIds {
         !ids.is_empty() && certificate_id(der).is_some_and(|id| ids.contains(&id))
     }
 
+    /// Whether the certificate with this id is revoked.
+    pub fn contains_id(&self, id: &CertificateId) -> bool {
+        self.ids.borrow().contains(id)
+    }
+
     /// Waits until this certificate is revoked. Cancel safe.
     pub(super) async fn until_revoked(&self, der: &[u8]) {
         let mut changes = self.ids.subscribe();

@@ -47,6 +47,10 @@ pub const METRICS: &[Metric] = &[
         "heronry_route_items_misdirected_total",
         "Messages for a shard that this node has no replica of",
     ),
+    Metric::counter(
+        "heronry_route_revoked_logins_total",
+        "Logins with a revoked certificate that were dropped here, because their edge did not know of the revocation yet",
+    ),
 ];
 
 /// A frame has been given to a link.
@@ -84,4 +88,9 @@ pub(super) fn refused(reason: &'static str) {
 /// A message was for a shard that is not here.
 pub(super) fn misdirected() {
     counter!("heronry_route_items_misdirected_total").increment(1);
+}
+
+/// Another node's edge has asked for a session with a revoked certificate.
+pub(super) fn revoked() {
+    counter!("heronry_route_revoked_logins_total").increment(1);
 }

@@ -2,14 +2,16 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use heronry_broker::{
+    devices::{Certificate, Remote},
     edge::Attach,
     link::{
         Addressee, Attachment, Call, Conn, Delivery, EdgeId, Lazy, NodeId, Origin, SessionId, ShardId, Term, ToEdge,
-        ToPeer, ToShard,
+        ToPeer, ToShard, mqtt,
     },
     shard::ShardMap,
 };
 use heronry_node_telemetry::Traces;
+use heronry_node_tls::RevokedIds;
 use heronry_rows::Timestamp;
 use heronry_xmpp::{
     stanza::{Kind, MessageType, Stanza},
@@ -19,7 +21,7 @@ use heronry_xmpp::{
 use super::*;
 use crate::{
     edge::ConnectionRegistry,
-    shard::{Inboxes, ShardLimits},
+    shard::{Inboxes, Run, ShardLimits, Take},
     wire::{self, Item},
 };
 
@@ -308,6 +310,40 @@ fn what_makes_no_sense_breaks_the_link_and_what_is_for_a_former_process_is_refus
     assert!(links.items().is_empty(), "it has attached");
     assert!(registry.submit(SHARD, Conn(1), &mut vec![progress(term(2, 0))]));
     assert!(links.items().is_empty());
+}
+
+#[test]
+fn a_login_with_a_revoked_certificate_reaches_no_shard_and_takes_no_room_of_its_edge() {
+    let (router, revoked) = (stand().router, RevokedIds::default());
+    router.refuse(revoked.clone());
+    router.up(THERE, false);
+    let inbox = router.inboxes().of(SHARD).unwrap();
+    inbox.open();
+    revoked.replace([[6; 16]].into());
+    for (id, passed) in [(6, 0), (1, 1)] {
+        let certificate = Certificate {
+            id: vec![id; 16].into(),
+            ..Certificate::default()
+        };
+        let connect = mqtt::Connect {
+            remote: Some(Box::new(Remote::new([127, 0, 0, 1].into(), Some(certificate)))),
+            ..mqtt::Connect::default()
+        };
+        let request = Box::new(mqtt::Request {
+            client: "pump@localhost/pump".to_owned(),
+            action: Some(mqtt::Action::Connect(Box::new(connect))),
+            ..mqtt::Request::default()
+        });
+        let item = Item::ToShard {
+            to: SHARD,
+            term: term(2, 0),
+            message: ToShard::Mqtt { conn: Conn(1), request },
+        };
+        router.message(THERE, frame(HERE, &[item]));
+        let mut run = Run::default();
+        inbox.take(Take::All, &mut run);
+        assert_eq!((run.traffic.len(), run.far[0].messages), (passed, 1), "{id}");
+    }
 }
 
 #[test]

@@ -490,19 +490,16 @@ impl Inbox {
             return false;
         }
         if !message.is_of_attaching() {
-            let bytes = bytes_of(&message) as u64;
-            match queue.far.iter_mut().find(|far| far.edge == edge) {
-                Some(far) => (far.messages, far.bytes) = (far.messages + 1, far.bytes + bytes),
-                None => queue.far.push(Far {
-                    edge,
-                    messages: 1,
-                    bytes,
-                }),
-            }
+            queue.count_far(edge, &message);
         }
         let is_fast = queue.traffic.push(Traffic::Edge { edge, term, message });
         self.offer_or(queue, is_fast, |mut queue| defer(&mut queue));
         true
+    }
+
+    /// Drops a message of another node's edge. It counts as taken, so that the edge keeps its room.
+    pub(crate) fn drop_far(&self, edge: EdgeId, message: &ToShard) {
+        self.queue().count_far(edge, message);
     }
 
     /// This node is something else in the shard's group now.
@@ -583,6 +580,19 @@ impl Inbox {
 }
 
 impl Queue {
+    #[inline]
+    fn count_far(&mut self, edge: EdgeId, message: &ToShard) {
+        let bytes = bytes_of(message) as u64;
+        match self.far.iter_mut().find(|far| far.edge == edge) {
+            Some(far) => (far.messages, far.bytes) = (far.messages + 1, far.bytes + bytes),
+            None => self.far.push(Far {
+                edge,
+                messages: 1,
+                bytes,
+            }),
+        }
+    }
+
     /// Notes an offer, unless somebody is about to look anyway. The fast lane does not wait for the actor. Says whether it did.
     fn offer(&mut self, is_fast: bool) -> bool {
         (is_fast || !self.told) && !std::mem::replace(&mut self.offered, true)

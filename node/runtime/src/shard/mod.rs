@@ -21,6 +21,8 @@ pub mod trust_metrics;
 
 pub use inbox::{Control, Inboxes, tell_now};
 pub(crate) use inbox::{Inbox, Traffic, Wake, bytes_of};
+#[cfg(test)]
+pub(crate) use inbox::{Run, Take};
 pub use inline::evaluate_inline;
 pub use metrics::{METRICS, replicas};
 pub use status::Statuses;

@@ -6,10 +6,11 @@ mod sending;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use heronry_broker::failure_domains::FailureDomains;
 use heronry_broker::link::{EdgeId, Lazy, NodeId, ShardId, Term, ToEdge, ToReplica};
+use heronry_node_tls::RevokedIds;
 
 use crate::by_shard::ByShard;
 use crate::edge::ConnectionRegistry;
@@ -35,6 +36,7 @@ pub struct Router {
     alone: AtomicBool,
     failure_domains: Mutex<Arc<FailureDomains>>,
     feature_level: Arc<AtomicU32>,
+    revoked: OnceLock<RevokedIds>,
     /// As if no majority supported this node.
     #[cfg(feature = "simulation")]
     withholds_leases: AtomicBool,
@@ -93,6 +95,7 @@ impl Router {
             alone: AtomicBool::new(true),
             failure_domains: Mutex::default(),
             feature_level: Arc::default(),
+            revoked: OnceLock::new(),
             #[cfg(feature = "simulation")]
             withholds_leases: AtomicBool::new(false),
         })

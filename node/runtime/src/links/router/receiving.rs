@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use heronry_broker::link::{EdgeId, ToEdge, ToReplica};
+use heronry_broker::link::{EdgeId, ToEdge, ToReplica, ToShard};
+use heronry_node_tls::RevokedIds;
 
 use super::Router;
 use crate::edge::ConnectionMailbox;
@@ -49,11 +50,27 @@ impl Router {
         flush_now();
     }
 
+    /// From now on, no client of another node gets a session here with one of these certificates. An edge that was away
+    /// during a revocation reaches the shards again before it has read the list; then it ends such a connection.
+    pub fn refuse(&self, revoked: RevokedIds) {
+        self.revoked.get_or_init(|| revoked);
+    }
+
+    #[inline]
+    fn shows_revoked(&self, message: &mut ToShard) -> bool {
+        let certificate = message.remote_mut().and_then(|it| it.as_ref()?.certificate.as_ref());
+        let id = certificate.and_then(|it| it.id.first_chunk());
+        id.is_some_and(|id| self.revoked.get().is_some_and(|revoked| revoked.contains_id(id)))
+    }
+
     fn item(&self, from: EdgeId, item: Item, woken: &mut Vec<Arc<ConnectionMailbox>>) {
         match item {
-            Item::ToShard { to, term, message } => {
+            Item::ToShard { to, term, mut message } => {
                 let inbox = self.inboxes.of(to);
-                if !inbox.is_some_and(|inbox| inbox.take_far(from, term, message)) {
+                if self.shows_revoked(&mut message) {
+                    metrics::revoked();
+                    inbox.into_iter().for_each(|inbox| inbox.drop_far(from, &message));
+                } else if !inbox.is_some_and(|inbox| inbox.take_far(from, term, message)) {
                     metrics::misdirected();
                 }
             }
