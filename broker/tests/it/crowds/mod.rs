@@ -44,6 +44,7 @@ struct Crowd {
     edge: EdgeId,
     disk: Disk,
     rows_read: usize,
+    scans: usize,
     seed: Seed,
     elapsed: Duration,
     /// The time of the last batch that is applied. The wall clock is never behind it.
@@ -87,6 +88,7 @@ impl Crowd {
             edge: EDGE,
             disk: Disk::default(),
             rows_read: 0,
+            scans: 0,
             seed: Seed::new(1),
             elapsed: Duration::ZERO,
             clock: 0,
@@ -116,6 +118,7 @@ impl Crowd {
         };
         take_step(&mut self.shard, &mut io, step);
         self.rows_read += rows.read();
+        self.scans += out.iter().filter(|it| matches!(it, Output::Scan(_))).count();
         for output in out {
             match output {
                 Output::Propose { .. } | Output::Actor(_) | Output::Scan(_) | Output::Recover => {

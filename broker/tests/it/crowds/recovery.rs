@@ -222,6 +222,20 @@ fn the_sweep_of_a_dead_edge_pauses_in_the_lull_after_a_failover() {
 }
 
 #[test]
+fn a_new_leader_surveys_stored_bytes_after_the_lull() {
+    let mut crowd = Crowd::of(Config {
+        lull: Config::LULL,
+        ledger: Some(Arc::new(crate::mqtt::quotas::OneDomain::default())),
+        ..Config::alone("example.org", 1)
+    });
+    crowd.run();
+    crowd.pass(1, Duration::from_millis(250));
+    assert_eq!(crowd.scans, 0);
+    crowd.pass(2, Duration::from_millis(250));
+    assert_eq!(crowd.scans, 1);
+}
+
+#[test]
 fn a_new_leader_starts_the_backlogs_of_its_sessions_in_slices() {
     let mut crowd = Crowd::new(true);
     for conn in 0..CROWD {

@@ -28,7 +28,7 @@ mod owner_sales;
 mod owners;
 mod policy;
 mod queues;
-mod quotas;
+pub(crate) mod quotas;
 mod repeats;
 mod requests;
 mod returning;

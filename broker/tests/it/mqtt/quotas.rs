@@ -13,7 +13,7 @@ const PUBLISH: &str = "<publish node='x'><item><a xmlns='b'/></item></publish>";
 
 /// The ledger of a process that has all shards.
 #[derive(Debug, Default)]
-struct OneDomain(Arc<Totals>);
+pub(crate) struct OneDomain(Arc<Totals>);
 
 impl Ledger for OneDomain {
     fn totals(&self, domain: &str) -> Arc<Totals> {

@@ -28,6 +28,10 @@ impl<H: Hooks> Router<'_, H> {
     /// Starts the survey that is due, once all earlier batches are committed.
     pub(crate) fn tick_meter(&mut self, io: &mut Io<'_>) {
         let engine = &mut *self.engine;
+        // Without tenants no quota waits for the figures.
+        if engine.overload.is_in_lull && engine.config.tenants.is_empty() {
+            return;
+        }
         if let Some(survey) = engine.meter.tick(&engine.config, engine.restoring, io) {
             let mut transaction = Transaction::of_shard();
             transaction.cause(Asked::survey(survey));
