@@ -153,6 +153,41 @@ fn an_edge_that_dies_at_any_step_of_the_pass_loses_no_message() {
     }
 }
 
+/// The leader in between claims the edge for one session, while another sleeps through its term.
+#[test]
+fn idle_sessions_outlive_a_machine_whose_core_has_just_restarted_and_got_their_shard_back() {
+    const CORE: usize = 2;
+    let mut cases = 0;
+    for seed in 0..24 {
+        let mut world = crowd(Topology::Machines, seed);
+        let shards = Vec::from_iter((0..DEVICES).step_by(2).map(|who| world.shard_of(&device(who).bare())));
+        let busy = (0..shards.len()).find(|it| shards[it + 1..].contains(&shards[*it]));
+        let (shard, busy) = busy.map(|it| (shards[it], 2 * it)).unwrap();
+        while world.node_of_leader(shard) != CORE {
+            world.fault(hand_over(shard, true));
+            world.quiet();
+        }
+        pass(&mut world, 48);
+        world.pass_held_for = FOR_EVER;
+        node_dies(&mut world, &mut Seed::new(seed), CORE);
+        write(&mut world, busy, busy, 0);
+        pass(&mut world, 2);
+        assert_eq!(ids(&mut world, busy), ["0"], "seed {seed}");
+        world.fault(hand_over(shard, true));
+        pass(&mut world, 2);
+        if world.node_of_leader(shard) == CORE {
+            cases += 1;
+            world.pass_held_for = Duration::ZERO;
+            world.fault(death(0, 0));
+            let mut heard = resume_all(&mut world);
+            speak(&mut world, 0, 1, 10);
+            heard.extend(world.quiet());
+            check_heard(&world, &heard, &[1], &format!("seed {seed}"));
+        }
+    }
+    assert!(cases >= 6, "{cases}");
+}
+
 #[test]
 fn the_copies_of_a_dead_machine_outlast_further_leaders_that_have_not_fetched_them() {
     for seed in 0..12 {

@@ -114,6 +114,11 @@ impl HolderRow {
         Some(self.before.as_ref().filter(|_| self.guards(edge))?.of(edge))
     }
 
+    /// The row that decides about a session of that edge which is unchanged in this tenure, even if the edge is claimed.
+    pub(in crate::engine) fn behind(&self, edge: EdgeId) -> Option<&Self> {
+        self.before(edge).or_else(|| Some(self.earlier.as_ref()?.of(edge)))
+    }
+
     /// All exposed sessions have a copy of this tenure.
     pub(super) fn forget_before(&mut self) {
         self.before = None;
@@ -167,7 +172,7 @@ impl HolderRow {
     }
 
     /// The term in which it was written.
-    pub(super) fn term(&self) -> Term {
+    pub(in crate::engine) fn term(&self) -> Term {
         let Self { term, round, .. } = *self;
         Term { term, round }
     }

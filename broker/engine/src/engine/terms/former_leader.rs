@@ -4,7 +4,7 @@
 //! those replicas ([`ToReplica::Missing`]) before it takes the session up, so that no device receives a notification
 //! twice. A former leader has reported its deliveries in flight, and a row names the holder. One query is open at a time.
 //! A session that the holder lacks is asked for again, by the row before. A leader that has stepped down during its takeover
-//! names the sessions that it has not woken, and for those its predecessor's state counts.
+//! names the sessions that it has not woken, and for those its predecessor's state counts, or the row that it has inherited.
 //!
 //! A former leader is awaited for `attach_timeout`, and the holder for `forward_timeout` or until its death. Each is awaited
 //! only once. The sessions that only a silent replica knew are given up, and it [hands in](super::carried_over) their messages later.
@@ -130,8 +130,11 @@ impl Query {
         }
         let asleep = (self.asleep.remove(&found.id)).max(here.carried_over.slept_through(found.id, edge));
         let has_lasted = |it: &Knowledge| asleep.is_some_and(|next| next.term == it.term.term + 1 && admits(next));
-        let lasted = known.into_iter().find(|(knowledge, _)| has_lasted(knowledge));
-        lasted.map_or(State::Unknown, |(_, attachment)| State::Known(Box::new(attachment)))
+        match known.into_iter().find(|(knowledge, _)| has_lasted(knowledge)) {
+            Some((_, attachment)) => State::Known(Box::new(attachment)),
+            None if asleep == Some(here.row.term()) && here.row.behind(edge).is_some() => State::Missing,
+            None => State::Unknown,
+        }
     }
 }
 
@@ -191,7 +194,7 @@ impl FormerLeaders {
 
 impl Engine {
     fn known_here(&self, (edge, back): Place) -> KnownHere<'_> {
-        let row = (0..back).fold(self.copies.inherited.of(edge), |row, _| row.before(edge).unwrap_or(row));
+        let row = (0..back).fold(self.copies.inherited.of(edge), |row, _| row.behind(edge).unwrap_or(row));
         KnownHere {
             carried_over: &self.carried_over,
             copies: &self.held_copies,
