@@ -9,7 +9,8 @@
 //! A former leader is awaited for `attach_timeout`, and the holder for `forward_timeout` or until its death. Each is awaited
 //! only once. The sessions that only a silent replica knew are given up, and it [hands in](super::carried_over) their messages later.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::ops::Bound;
 use std::time::Duration;
 
 use super::carried_over::CarriedOver;
@@ -40,7 +41,9 @@ pub(crate) struct FormerLeaders {
     /// The replicas that have died, or have left a query unanswered.
     silent: BTreeSet<EdgeId>,
     /// The sessions to ask about, by the edge that had them.
-    missing: BTreeMap<Place, Vec<SessionId>>,
+    missing: BTreeMap<Place, VecDeque<SessionId>>,
+    /// The place of the last query.
+    last: Place,
     query: Option<Query>,
 }
 
@@ -147,13 +150,14 @@ impl FormerLeaders {
             former: Vec::new(),
             silent: BTreeSet::new(),
             missing: BTreeMap::new(),
+            last: Place::default(),
             query: None,
         }
     }
 
     /// An edge will not attach a session.
     pub(super) fn lacks(&mut self, edge: EdgeId, session: SessionId) {
-        self.missing.entry((edge, 0)).or_default().push(session);
+        self.missing.entry((edge, 0)).or_default().push_back(session);
     }
 
     /// Whether another query can begin.
@@ -180,15 +184,16 @@ impl FormerLeaders {
         }
     }
 
-    /// Takes the next sessions of one edge that are missing.
+    /// Takes the oldest missing sessions of one edge. Edges take turns, since each may get new ones during every query.
     fn next_missing(&mut self, max: usize) -> Option<(Place, Vec<SessionId>)> {
-        let mut first = self.missing.first_entry()?;
-        let (place, left) = (*first.key(), first.get().len().saturating_sub(max));
-        let sessions = first.get_mut().split_off(left);
-        if left == 0 {
-            first.remove();
+        let later = self.missing.range((Bound::Excluded(self.last), Bound::Unbounded));
+        self.last = *later.chain(&self.missing).next()?.0;
+        let all = self.missing.get_mut(&self.last)?;
+        let sessions = Vec::from_iter(all.drain(..max.min(all.len())));
+        if all.is_empty() {
+            self.missing.remove(&self.last);
         }
-        Some((place, sessions))
+        Some((self.last, sessions))
     }
 }
 
@@ -279,7 +284,7 @@ impl Engine {
             }
             let Some(takeover) = &mut self.takeover else { return };
             match state {
-                State::Missing => (takeover.replicas.missing.entry((edge, back + 1)).or_default()).push(session),
+                State::Missing => (takeover.replicas.missing.entry((edge, back + 1)).or_default()).push_back(session),
                 state => takeover.settle(session, state),
             }
         }
@@ -392,5 +397,33 @@ impl<H: Hooks> Router<'_, H> {
         if last {
             query.unanswered.remove(&replica);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn edges_take_turns_and_their_oldest_sessions_go_first() {
+        let mut replicas = FormerLeaders::at(Duration::ZERO);
+        let asked = [0, 1, 2, 3].map(|counter| {
+            for start in 1..=3 {
+                let edge = EdgeId {
+                    start,
+                    ..EdgeId::default()
+                };
+                replicas.lacks(
+                    edge,
+                    SessionId {
+                        counter,
+                        ..SessionId::default()
+                    },
+                );
+            }
+            let ((edge, _), sessions) = replicas.next_missing(1).unwrap();
+            (edge.start, sessions[0].counter)
+        });
+        assert_eq!(asked, [(1, 0), (2, 0), (3, 0), (1, 1)]);
     }
 }
