@@ -153,6 +153,31 @@ fn an_edge_that_dies_at_any_step_of_the_pass_loses_no_message() {
     }
 }
 
+/// The dead edge is awaited for two seconds and the holder for nine, which together is more than `forward_timeout`.
+#[test]
+fn a_message_gets_no_error_while_a_new_leader_waits_for_the_state_of_its_recipient() {
+    for seed in 0..4 {
+        let (mut world, shard, _) = exposed_crowd(Topology::Machines, seed);
+        pass(&mut world, 48);
+        let (holder, _) = world.holders(shard)[0];
+        let mut senders = (1..DEVICES).step_by(2);
+        let sender = senders.find(|who| world.shard_of(&device(*who).bare()) != shard);
+        world.unaware_of_deaths = Some(shard);
+        world.fault(death(0, 0));
+        while [holder, 2].contains(&world.node_of_leader(shard)) {
+            world.fault(hand_over(shard, true));
+        }
+        world.stall_followers(holder);
+        write(&mut world, sender.unwrap(), 2, 1);
+        pass(&mut world, 44);
+        world.go_on();
+        let mut heard = resume_all(&mut world);
+        heard.retain(|(_, stanza)| stanza.attr("id") == Some("1"));
+        let heard = Vec::from_iter(heard.iter().map(|(to, stanza)| (to.clone(), stanza.attr("type"))));
+        assert_eq!(heard, [(device(2), Some("chat"))], "seed {seed}");
+    }
+}
+
 /// The leader in between claims the edge for one session, while another sleeps through its term.
 #[test]
 fn idle_sessions_outlive_a_machine_whose_core_has_just_restarted_and_got_their_shard_back() {

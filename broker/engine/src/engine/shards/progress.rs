@@ -1,7 +1,7 @@
 //! Progress: a slow shard is waited for as long as it makes any (`docs/decisions/0059-waking.md`).
 //!
-//! A shard is *slow* while it takes over, or while its input, its commits or the answers of other shards take a third of
-//! `forward_timeout`. It then tells all shards and edges, as often, that it makes progress. So do all other shards, whose
+//! A shard is *slow* while its loading, the waking of its accounts, its input, its commits or the answers of other shards take a
+//! third of `forward_timeout`. It then tells all shards and edges, as often, that it makes progress. So do all other shards, whose
 //! clients may wait for it. A shard without a majority, or one that commits nothing, says nothing. No shard says anything
 //! while none is slow.
 

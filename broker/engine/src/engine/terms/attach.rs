@@ -243,13 +243,18 @@ impl<H: Hooks> Router<'_, H> {
         self.settle_edges(io);
     }
 
-    /// Gives up the edges whose time is over.
+    /// Gives up the edges whose time is over. The shard is slow while an edge, or the waking of accounts, holds work up.
     pub(crate) fn tick_edges(&mut self, io: &mut Io<'_>) {
         let engine = &mut *self.engine;
+        let (interval, mut late) = (engine.notice_interval(), Vec::new());
         if let Some(takeover) = &mut engine.takeover {
             (takeover.has_ticked, takeover.replicas.ticked_at) = (true, io.elapsed);
+            if takeover.works == 0 {
+                takeover.without_work_at = io.elapsed;
+            } else if io.elapsed >= takeover.without_work_at + interval {
+                engine.progress.note_late(io.elapsed);
+            }
         }
-        let (interval, mut late) = (engine.notice_interval(), Vec::new());
         for (id, edge) in engine.edges.known.iter_mut().filter(|(_, edge)| edge.owes_answer()) {
             if io.elapsed >= edge.deadline {
                 edge.is_given_up = true;

@@ -55,6 +55,8 @@ pub(crate) struct Takeover {
     pub(super) after_pass: VecDeque<Work>,
     /// The number of works in the queues of accounts and in the lanes.
     pub(super) works: usize,
+    /// The last tick at which there was none.
+    pub(super) without_work_at: Duration,
     pub(super) replicas: FormerLeaders,
     /// The last batch of the last background slice.
     pub(super) batch: BatchNo,
@@ -161,6 +163,7 @@ impl Takeover {
             lanes: BTreeMap::new(),
             after_pass: VecDeque::new(),
             works: 0,
+            without_work_at: elapsed,
             replicas: FormerLeaders::at(elapsed),
             batch: BatchNo::default(),
             slots,
