@@ -204,6 +204,29 @@ fn an_edge_that_dies_while_the_shard_takes_over_loses_what_it_has_attached() {
 }
 
 #[test]
+fn a_sender_whose_message_went_to_a_dead_edge_does_not_wait_for_the_sweep() {
+    let mut crowd = Crowd::new(false).with_devices();
+    let forward = ToPeer::Forward(Forward {
+        session: SessionId::default(),
+        frame: 1,
+        settled: 0,
+        repeat: false,
+        stanza: Arc::new(testing::stanza(&message_for(&format!("d{}", CROWD - 2), 1))),
+        query: None,
+        identity: Default::default(),
+    });
+    crowd.step(|shard, io| shard.from_peer(OTHER, TERM, shard.term(), forward, io));
+    crowd.run();
+    let is_answered = |crowd: &Crowd| crowd.to_peers.iter().any(|it| matches!(it, ToPeer::Answer { .. }));
+    assert!(!is_answered(&crowd));
+    crowd.step(|shard, io| shard.edge_died(EDGE, io));
+    while !is_answered(&crowd) {
+        assert!(crowd.round());
+    }
+    assert!(crowd.counts().0 > CROWD / 2, "{:?}", crowd.counts());
+}
+
+#[test]
 fn the_sweep_of_a_dead_edge_pauses_in_the_lull_after_a_failover() {
     let mut crowd = Crowd::of(Config {
         lull: Config::LULL,

@@ -72,7 +72,7 @@ impl Sweep {
 }
 
 impl Engine {
-    /// Begins a sweep, whose first slice comes with the next tick at the latest.
+    /// Begins a sweep, whose first slice comes with the next tick at the latest. The sessions for which a sender waits go first.
     pub fn begin_sweep(&mut self, lost: Lost, spared: BTreeSet<(EdgeId, Conn)>) {
         let mut next = self.sweeps.pop_back_if(|it| !it.has_begun).unwrap_or_default();
         if matches!(lost, Lost::At(_)) {
@@ -80,6 +80,9 @@ impl Engine {
         }
         next.next_client = Some(String::new());
         next.losses.push(Loss { lost, spared });
+        let awaited = self.sessions.busy().filter(|(_, it)| it.outbound.has_waiting_sender());
+        let endings = Vec::from_iter(awaited.filter_map(|(_, it)| next.ending_of(it)));
+        self.queue_endings(endings);
         self.sweeps.push_back(next);
     }
 
