@@ -93,9 +93,9 @@ def compare(row: Row, wait: float, released: Seen | None) -> Row:
 def losses(outcomes: list[dict[str, Any]]) -> list[str]:
     """What did not hold, by the results of the load tool. XMPP promises that a resumed session gets nothing twice."""
     counts = {what: sum(outcome["totals"][count] for outcome in outcomes) for count, what in LOSSES.items()}
-    groups = (group for outcome in outcomes for name, group in outcome["groups"].items() if name.startswith("xmpp"))
+    groups = [group for outcome in outcomes for name, group in outcome["groups"].items() if name.startswith("xmpp")]
     # The tool also counts a message as redelivered that arrives once, after its sender has got an error.
-    counts["XMPP messages came twice"] = sum(max(0, group["redelivered"] - group["refused"]) for group in groups)
+    counts["XMPP messages came twice"] = max(0, sum(group["redelivered"] - group["refused"] for group in groups))
     refusals = [note for outcome in outcomes for note in outcome["notes"] if note.startswith("the first refusal")]
     return [f"{number(count)} {what}" for what, count in counts.items() if count] + refusals[:1]
 
