@@ -63,6 +63,8 @@ struct InFlight {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Keeper {
     Row,
+    /// In a row that a new leader has yet to deliver again.
+    FormerRow,
     Memory,
     /// It was in the memory of a former leader.
     Orphan,
@@ -104,7 +106,7 @@ impl Deliveries {
         if !delivery.has_no_row {
             let is_same = |known: &&mut InFlight| {
                 (known.seq, u32::from(known.id)) == (seq, delivery.id)
-                    && (known.keeper == Keeper::Row || known.origin == delivery.origin)
+                    && (matches!(known.keeper, Keeper::Row | Keeper::FormerRow) || known.origin == delivery.origin)
             };
             if let Some(known) = open.in_flight.iter_mut().find(is_same) {
                 known.keeper = Keeper::Row;
@@ -212,8 +214,11 @@ impl Deliveries {
         let Some(open) = &mut self.open else { return };
         // That leader delivers them again, and may have given the sequence numbers to others.
         (open.held, open.completed) = Default::default();
-        for known in open.in_flight.iter_mut().filter(|known| known.keeper == Keeper::Memory) {
-            known.keeper = Keeper::Orphan;
+        for known in &mut open.in_flight {
+            known.keeper = match known.keeper {
+                Keeper::Row | Keeper::FormerRow => Keeper::FormerRow,
+                Keeper::Memory | Keeper::Orphan => Keeper::Orphan,
+            };
         }
     }
 
@@ -226,7 +231,10 @@ impl Deliveries {
         open.map(|open| std::mem::take(&mut open.held)).unwrap_or_default()
     }
 
-    /// PUBREC has come. Returns the sequence number of its delivery.
+    /// PUBREC has come. Returns the sequence number of its delivery, if the shard is to hear that now.
+    ///
+    /// A new leader hears it when it has delivered the row again, and so after the earlier ones that it has missed. PUBRELs
+    /// must keep their order (§4.6), because some clients hand a message to their application only then.
     ///
     /// One for an unknown identifier is ignored: it may be of the former connection, and a PUBREL ahead of the repeated
     /// PUBLISH would make the client take the message twice.
@@ -234,7 +242,7 @@ impl Deliveries {
         let mut in_flight = self.open.as_mut()?.in_flight.iter_mut();
         let known = in_flight.find(|known| (known.id, known.awaits) == (id, Awaits::PubRec))?;
         known.awaits = Awaits::Release;
-        Some(known.seq)
+        (known.keeper != Keeper::FormerRow).then_some(known.seq)
     }
 
     /// Ends the delivery with this identifier, if it waits for `awaited`.

@@ -369,6 +369,19 @@ fn a_repeated_qos_2_delivery_is_answered_by_the_edge_at_every_step() {
 }
 
 #[test]
+fn a_new_leader_hears_pubrecs_in_their_order() {
+    let mut rig = Rig::connected(Version::V5, &[]);
+    let deliver = |rig: &mut Rig| (1..=3).for_each(|seq| rig.shard_sends(delivery(seq, Some(2), 0)));
+    deliver(&mut rig);
+    rig.client_sends(&Packet::PubRec(Ack::new(1)));
+    assert_eq!(rig.new_leader(), ["Resume(3)"]);
+    rig.client_sends(&Packet::PubRec(Ack::new(2)));
+    deliver(&mut rig);
+    rig.client_sends(&Packet::PubRec(Ack::new(3)));
+    assert_eq!(rig.shard_gets(), ["Received(1)", "Received(2)", "Received(3)"]);
+}
+
+#[test]
 fn a_refused_publish_is_never_acknowledged_as_done() {
     let reason = Reason::NOT_AUTHORIZED;
     let refusal = Packet::PubAck(Ack { reason, ..Ack::new(1) });

@@ -55,6 +55,8 @@ pub struct Client {
     pub sockets: u32,
     /// The identifiers of its messages with QoS 2 that wait for PUBREL.
     pub unreleased: BTreeSet<u16>,
+    /// The identifiers of the PUBRECs on its socket that have no PUBREL, in order.
+    pub pubrecs: VecDeque<u16>,
 }
 
 impl Client {
@@ -63,6 +65,12 @@ impl Client {
         let answer = match &packet {
             Packet::Publish(publish) => return self.message(publish).filter(|_| !self.is_stalled),
             Packet::PubRel(ack) => {
+                if self.pubrecs.pop_front_if(|id| *id == ack.id).is_none() {
+                    assert!(
+                        !self.pubrecs.contains(&ack.id),
+                        "PUBRELs keep the order of PUBRECs (§4.6)"
+                    );
+                }
                 self.unreleased.remove(&ack.id);
                 return Some(Packet::PubComp(Ack::new(ack.id)));
             }
@@ -97,6 +105,7 @@ impl World {
         let edge = self.edges.iter_mut().flatten().nth(number % edges).expect("an edge");
         let client = &mut self.clients[number];
         (client.edge, client.sockets) = (Some(edge.id), client.sockets + 1);
+        client.pubrecs.clear();
         edge.conns += 1;
         let level = &self.edge_config.responder.feature_level;
         level.fetch_max(heronry_broker_engine::levels::MQTT, Ordering::Relaxed);
@@ -133,6 +142,9 @@ impl World {
     pub fn mqtt_send(&mut self, number: usize, packet: Packet) {
         let (client, mut bytes) = (&mut self.clients[number], Vec::new());
         packet.encode(client.connect.version, &mut bytes);
+        if let Packet::PubRec(ack) = &packet {
+            client.pubrecs.extend((!ack.reason.is_error()).then_some(ack.id));
+        }
         if let Packet::Publish(Publish { id: id @ 1.., .. }) | Packet::PubRel(Ack { id, .. }) = packet {
             client.unanswered.push((id, packet));
         }

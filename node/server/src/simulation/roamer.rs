@@ -97,8 +97,8 @@ struct Roamer {
     unanswered: BTreeMap<u16, MqttMessage>,
     /// Its own packet identifiers between PUBREC and PUBCOMP.
     released: BTreeSet<u16>,
-    /// The broker's packet identifiers between PUBLISH and PUBREL.
-    received: BTreeSet<u16>,
+    /// The broker's packet identifiers between PUBLISH and PUBREL, in order.
+    received: Vec<u16>,
     /// The packet identifiers with which each message of QoS 1 has come, by its topic and payload.
     identifiers: BTreeMap<Named, BTreeSet<u16>>,
     /// The PUBACKs that it sends with its next action.
@@ -156,7 +156,7 @@ pub(super) fn start(world: &mut World) {
             published: 0,
             unanswered: BTreeMap::new(),
             released: BTreeSet::new(),
-            received: BTreeSet::new(),
+            received: Vec::new(),
             identifiers: BTreeMap::new(),
             withheld: Vec::new(),
             owed: BTreeSet::new(),
@@ -401,7 +401,13 @@ impl Roamer {
             Packet::PubComp(ack) => assert!(self.released.remove(&ack.id), "{ack:?} answers no PUBREL"),
             Packet::Publish(publish) => self.receive(&publish),
             Packet::PubRel(ack) => {
-                self.received.remove(&ack.id);
+                let is_early = self.received.iter().skip(1).any(|id| *id == ack.id);
+                assert!(
+                    !is_early,
+                    "{} gets {ack:?} ahead of {:?} (§4.6)",
+                    self.name, self.received
+                );
+                self.received.retain(|id| *id != ack.id);
                 self.out.push(Packet::PubComp(Ack::new(ack.id)));
             }
             Packet::PingResp | Packet::Disconnect(_) => {}
@@ -437,8 +443,11 @@ impl Roamer {
             QoS::AtLeastOnce => self.withhold(publish),
             QoS::ExactlyOnce => self.out.push(Packet::PubRec(Ack::new(publish.id))),
         }
-        if publish.qos == QoS::ExactlyOnce && !self.received.insert(publish.id) {
-            return;
+        if publish.qos == QoS::ExactlyOnce {
+            if self.received.contains(&publish.id) {
+                return;
+            }
+            self.received.push(publish.id);
         }
         let topic = publish.topic.as_str();
         self.record(What::MqttReceived {
