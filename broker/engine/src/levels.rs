@@ -326,3 +326,5 @@ pub const LENT_OWNERS: u32 = 32;
 pub const SAVED_SESSIONS: u32 = 32;
 /// Rows for the sockets that may outlive the publication of their wills.
 pub const CLOSING_SOCKETS: u32 = 32;
+/// The request that ends a connection and keeps its MQTT session.
+pub const DISCONNECTS: u32 = 32;

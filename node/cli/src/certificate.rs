@@ -47,7 +47,7 @@ pub(super) fn run(command: CertificateCommand, form: Form, config: &Config) -> R
     match command {
         CertificateCommand::Revoke(RevokeArgs { device, id, file }) => {
             let pem = file.as_deref().map(certificates_in).transpose()?;
-            let revoked = client::operate(
+            let revoked = client::operate_for_long(
                 config,
                 calls::revoke_certificate(&CertificateRevocation { device, id, pem }),
             )?;

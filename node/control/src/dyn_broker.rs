@@ -103,7 +103,7 @@ dyn_broker! {
         fn figures(domain: String) -> Result<NodeFigures, BrokerError>;
         fn domain_rows() -> Result<Vec<DomainRow>, BrokerError>;
         fn domain_change(change: DomainChange) -> Result<DomainRow, BrokerError>;
-        fn announce_revocations() -> Result<(), BrokerError>;
+        fn announce_revocations() -> Result<bool, BrokerError>;
         fn ban(changes: Vec<BanChange>) -> Result<(), BrokerError>;
         fn banned(after: Option<Network>) -> Result<(Vec<BanChange>, bool), BrokerError>;
         fn federation_status() -> Result<StatusReply, BrokerError>;

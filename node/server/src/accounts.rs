@@ -573,6 +573,7 @@ fn timeout_of(request: &Administer) -> Duration {
         | Administer::Federation
         | Administer::Sessions { .. }
         | Administer::EndSession { .. }
+        | Administer::Disconnect { .. }
         | Administer::Messages { .. }
         | Administer::Send(_)
         | Administer::Pubsub(_)

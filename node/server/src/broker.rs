@@ -547,8 +547,9 @@ impl Broker for LocalBroker {
         self.accounts.change_domain(change).await
     }
 
-    async fn announce_revocations(&self) -> Result<(), BrokerError> {
-        self.accounts.announce_domains().await
+    async fn announce_revocations(&self) -> Result<bool, BrokerError> {
+        let have_all_read = self.accounts.announce_domains().await?;
+        Ok(!have_all_read && !self.accounts.is_below(heronry_broker::levels::DISCONNECTS))
     }
 
     fn leads(&self, shard: ShardId) -> bool {

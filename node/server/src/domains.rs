@@ -162,7 +162,7 @@ impl Accounts {
         }
         match names.is_empty() {
             true => Ok(()),
-            false => self.announce_domains().await,
+            false => self.announce_domains().await.map(drop),
         }
     }
 
@@ -171,7 +171,7 @@ impl Accounts {
         let rows = patiently(|| self.domain_rows()).await?;
         let revoked = patiently(|| self.revoked_certificates()).await?;
         match !revoked.is_empty() || rows.iter().any(|row| row.quotas.messages_per_second.is_some()) {
-            true => self.announce_domains().await,
+            true => self.announce_domains().await.map(drop),
             false => Ok(()),
         }
     }
@@ -236,7 +236,8 @@ impl Accounts {
     }
 
     /// Changes the map's mark, and waits until all nodes have read the domains, except for those that nobody hears.
-    pub(super) async fn announce_domains(&self) -> Result<(), BrokerError> {
+    /// Returns whether all have read them.
+    pub(super) async fn announce_domains(&self) -> Result<bool, BrokerError> {
         let (member, mut mark) = (self.member()?, [0; 8]);
         SystemRandom.fill(&mut mark);
         let mut mark = hex::encode(&mark);
@@ -256,20 +257,20 @@ impl Accounts {
         let present = map.members().filter(|(_, it)| it.state.is_present());
         let others: Vec<_> = present.map(|(node, _)| node).collect();
         let tell = |node| patiently(move || self.have_domains_read(member, node));
-        try_join_all(others.into_iter().map(tell)).await.map(drop)
+        Ok(!try_join_all(others.into_iter().map(tell)).await?.contains(&false))
     }
 
-    async fn have_domains_read(&self, member: &Member, node: heronry_cluster::NodeId) -> Result<(), BrokerError> {
+    async fn have_domains_read(&self, member: &Member, node: heronry_cluster::NodeId) -> Result<bool, BrokerError> {
         if node == member.id().node {
-            return self.read_domains().await;
+            return self.read_domains().await.map(|()| true);
         }
         let answer = tokio::select! {
             biased;
-            () = member.until_unheard(node) => return Ok(()),
+            () = member.until_unheard(node) => return Ok(false),
             answer = self.ask(NodeId(node.0), FIRST_SHARD, Ask::Domains.encode(), READ_TIMEOUT) => answer,
         };
         match answer {
-            Ok(Answer::Administered(Administered::Done)) => Ok(()),
+            Ok(Answer::Administered(Administered::Done)) => Ok(true),
             _ => Err(BrokerError::Unavailable(format!(
                 "node {node} has not read the domains yet"
             ))),

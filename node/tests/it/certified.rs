@@ -182,7 +182,7 @@ fn trusting(ca: &str) -> [Place; 3] {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_revoked_certificate_gets_no_session_at_an_edge_that_the_command_has_not_waited_for() {
+async fn a_revoked_certificate_has_no_session_at_an_edge_that_the_command_has_not_waited_for() {
     let (files, (ours, pem)) = (tempfile::tempdir().unwrap(), authority("ours"));
     let ca = files.path().join("ca.pem").display().to_string();
     std::fs::write(&ca, pem).unwrap();
@@ -190,13 +190,20 @@ async fn a_revoked_certificate_gets_no_session_at_an_edge_that_the_command_has_n
     let (_core, paused, at) = (core.start(), edge.start(), (edge.ip, 5223).into());
     core.run(&["user", "add", "juliet", "--password", "pw"]).ok();
     let stolen = client(&ours, 1, vec![address("juliet@localhost")]);
-    let _first = session_at(at, &stolen).await.unwrap();
+    let mut first = session_at(at, &stolen).await.unwrap();
     let mut thief = authenticated_at(at, &stolen).await.unwrap();
 
     paused.signal("STOP");
     core.run(&["certificate", "revoke", "juliet"]).ok();
+    let sessions = core.run(&["session", "list"]).ok().stdout;
+    assert!(!sessions.contains("juliet"), "{sessions}");
+    first
+        .say("<iq id='late' type='get'><query xmlns='jabber:iq:roster'/></iq>")
+        .await;
     thief.say(BIND).await;
     paused.signal("CONT");
+    let heard = first.until("</stream:error>").await;
+    assert!(!heard.contains("late"), "{heard}");
     let heard = thief.until("is revoked").await;
     assert!(!heard.contains("<jid>"), "{heard}");
 }

@@ -306,6 +306,9 @@ pub trait Clients {
     /// Ends the sessions of the clients at a bare or full address. Returns whether one was connected.
     fn end(&mut self, jid: &Jid, reason: &'static str, io: &mut Io<'_>) -> bool;
 
+    /// Closes this shard's connections of the clients at an address. Their sessions stay.
+    fn disconnect(&mut self, jid: &Jid, reason: &'static str, io: &mut Io<'_>);
+
     /// Removes the clients of an account, without their wills.
     fn remove(&mut self, account: &Jid, io: &mut Io<'_>);
 

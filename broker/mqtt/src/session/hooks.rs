@@ -175,6 +175,10 @@ impl Clients for MqttService<'_> {
         self.end_clients(jid, reason, io)
     }
 
+    fn disconnect(&mut self, jid: &Jid, reason: &'static str, io: &mut Io<'_>) {
+        self.disconnect_clients(jid, reason, io);
+    }
+
     fn remove(&mut self, account: &Jid, io: &mut Io<'_>) {
         self.remove_clients(account, io);
     }

@@ -307,6 +307,24 @@ fn a_hosted_client_is_a_resource_of_its_account() {
 }
 
 #[test]
+fn a_client_that_an_operator_disconnects_keeps_its_session_in_any_shard() {
+    let mut world = world();
+    let (clients, publisher) = (world.fleet("t"), world.client("ann/c"));
+    for id in [0, world.hosted()] {
+        for shard in [world.home(), world.host(id)] {
+            let (account, resource) = (desk("bob").bare(), id.to_string());
+            let answer = world.answer_to(shard, Administer::Disconnect { account, resource });
+            assert_eq!(answer, Administered::Done);
+        }
+        world.publish(publisher, message("t", "queued", 1));
+        let got = Vec::from_iter(clients.iter().map(|client| world.got(*client).len()));
+        assert_eq!(got, Vec::from_iter((0..SIZE).map(|other| usize::from(other != id))));
+        assert!(world.reconnect(clients[id]));
+        assert_eq!(world.got(clients[id]), ["t queued"]);
+    }
+}
+
+#[test]
 fn rights_at_a_topic_hold_for_a_fleet_in_all_shards() {
     for (model, affiliation, messages) in [("whitelist", "member", 1), ("open", "outcast", 0)] {
         let mut world = world();

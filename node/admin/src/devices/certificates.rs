@@ -2,17 +2,21 @@
 
 use std::time::Duration;
 
-use heronry_broker::{admin_access::AccessStep, devices::Certificate};
-use heronry_node_control::patience::PATIENCE;
+use futures::future::try_join_all;
+use heronry_broker::{admin_access::AccessStep, devices::Certificate, shard::Administer};
+use heronry_node_control::{Target, patience::PATIENCE, patiently};
 use heronry_node_runtime::edge::certificates::of_pem;
 use heronry_node_tls::CertificateId;
 use heronry_proto::admin::{self as proto, ClientCertificate};
-use heronry_xmpp::hex;
+use heronry_xmpp::{
+    hex,
+    jid::{self, FullJid},
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tonic::Status;
 
-use super::time;
+use super::{DeviceSearch, scan::Scan, time};
 use crate::{
     api::{Page, Paging, Time, non_empty},
     service::AdminService,
@@ -20,6 +24,9 @@ use crate::{
 
 /// How long the view of a device waits for the list of revoked certificates.
 const VIEW_PATIENCE: Duration = Duration::from_secs(1);
+
+/// Connections that are found and ended at a time.
+const ENDED_AT_ONCE: usize = 64;
 
 /// The certificate of a client.
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -75,8 +82,36 @@ impl AdminService {
         let shown = revoked(stored.certificates.first().unwrap_or(&certificate));
         let subject = format!("{} {}", shown.id, which.device.unwrap_or_default());
         self.audit_in("", "revoke-certificate", subject.trim_end());
-        self.broker().announce_revocations().await?;
+        if self.broker().announce_revocations().await? {
+            self.disconnect_holders(&shown.id).await?;
+        }
         Ok(shown)
+    }
+
+    /// Has the shards end the connections that have logged in with a certificate. An edge that nobody hears may return, and
+    /// would pass on their messages before it has read the list.
+    async fn disconnect_holders(&self, id: &str) -> Result<(), Status> {
+        let search = DeviceSearch {
+            conditions: vec![format!("certificate.id={id}")],
+            ..DeviceSearch::default()
+        };
+        let mut scan = Scan::new(self, &search)?;
+        while !scan.is_over {
+            let found = scan.read(ENDED_AT_ONCE).await?;
+            let sessions = found.iter().filter_map(|it| FullJid::parse(&it.address).ok());
+            try_join_all(sessions.map(|session| self.disconnect(session))).await?;
+        }
+        Ok(())
+    }
+
+    /// Ends a connection in the shard of its account and, for a fleet, in that of its full JID.
+    async fn disconnect(&self, session: FullJid) -> Result<(), Status> {
+        let (account, resource) = (session.bare(), session.resource().to_owned());
+        let request = Administer::Disconnect { account, resource };
+        for slot in [session.bare_str(), session.as_str()].map(jid::slot) {
+            patiently(|| self.broker().ask_shard(Target::Slot(slot), request.clone())).await?;
+        }
+        Ok(())
     }
 
     /// Takes a revocation back.

@@ -445,6 +445,7 @@ fn administer_of(request: &Administer) -> administer::What {
             from: *from,
         }),
         Administer::EndSession { account, resource } => administer::What::EndSession(format!("{account}/{resource}")),
+        Administer::Disconnect { account, resource } => administer::What::Disconnect(format!("{account}/{resource}")),
         Administer::Messages { account, drop } => administer::What::Messages(proto::StoredMessages {
             jid: account.as_str().to_owned(),
             drop: *drop,
@@ -510,6 +511,13 @@ fn administer(what: Option<administer::What>) -> Read<Administer> {
         Some(administer::What::EndSession(jid)) => {
             let full = full_address(&jid)?;
             Administer::EndSession {
+                account: full.bare(),
+                resource: full.resource().to_owned(),
+            }
+        }
+        Some(administer::What::Disconnect(jid)) => {
+            let full = full_address(&jid)?;
+            Administer::Disconnect {
                 account: full.bare(),
                 resource: full.resource().to_owned(),
             }

@@ -946,6 +946,10 @@ mod administer {
                 account: full.bare(),
                 resource: full.resource().to_owned(),
             }),
+            full().prop_map(|full| Administer::Disconnect {
+                account: full.bare(),
+                resource: full.resource().to_owned(),
+            }),
             (bare(), any::<bool>()).prop_map(|(account, drop)| Administer::Messages { account, drop }),
         ];
         let page = (position(), text(), text(), 1..1000usize, 0..1000usize);

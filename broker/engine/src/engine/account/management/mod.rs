@@ -102,6 +102,13 @@ pub enum Administer {
         /// The session's resource.
         resource: String,
     },
+    /// Ends the connection with an address, if this shard has it. An MQTT session stays. Not below feature level 32.
+    Disconnect {
+        /// The connection's account.
+        account: BareJid,
+        /// The resource of its session.
+        resource: String,
+    },
     /// Counts the messages that are stored for an account.
     Messages {
         /// Which account.
@@ -254,6 +261,7 @@ impl Administer {
             | Self::Tokens(jid)
             | Self::Revoke { account: jid, .. }
             | Self::EndSession { account: jid, .. }
+            | Self::Disconnect { account: jid, .. }
             | Self::Messages { account: jid, .. } => Some(jid),
             Self::Federation => None,
             Self::Sessions { account, .. } => account.as_ref(),
@@ -355,6 +363,7 @@ impl<H: Hooks> Router<'_, H> {
                 ));
                 self.finish(transaction, io);
             }
+            Administer::Disconnect { account, resource } => self.disconnect(ticket, &account, &resource, io),
             Administer::Identify(account, change) => self.change_identity(ticket, &account, &change, io),
             Administer::Import { accounts, existing } => self.import(ticket, &accounts, existing, io),
             Administer::TryImport { accounts, existing } => self.try_import(ticket, &accounts, existing, io),
@@ -486,7 +495,8 @@ impl<H: Hooks> Router<'_, H> {
                 | Administer::Retain(_)
                 | Administer::Trace { .. }
                 | Administer::Sessions { .. }
-                | Administer::EndSession { .. },
+                | Administer::EndSession { .. }
+                | Administer::Disconnect { .. },
             ) => Administered::Unavailable,
         }
     }

@@ -6,7 +6,7 @@ use super::Administered;
 use crate::engine::account::stored::{StoredCountRow, stored_count_key, stored_prefix};
 use crate::engine::hooks::{ClientIndex, Clients};
 use crate::engine::session::Session;
-use crate::engine::{Hooks, Io, Loss, Router, Transaction};
+use crate::engine::{Awake, Effect, Hooks, Io, Loss, Output, Router, Transaction};
 use crate::link::NodeId;
 use heronry_rows::{Rows, RowsError};
 use heronry_xmpp::jid::{BareJid, FullJid};
@@ -23,6 +23,9 @@ const FIRST_CLIENT: u32 = 1 << 31;
 
 /// Stored messages that are dropped at a time.
 const DROPPED: usize = 4096;
+
+/// Why these sessions and connections end, in metrics.
+const BY_OPERATOR: &str = "ended-by-operator";
 
 /// A session as it is shown to operators.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -127,17 +130,44 @@ impl<H: Hooks> Router<'_, H> {
             return Administered::Unavailable;
         };
         let client = account.with_resource(resource);
-        let is_client = client.is_ok_and(|client| self.clients().end(&client.into(), "ended-by-operator", io));
-        let Some(index) = self.engine.sessions.of_resource(&awake, resource) else {
-            return if is_client {
-                Administered::Done
-            } else {
-                Administered::Unknown
-            };
+        let is_client = client.is_ok_and(|client| self.clients().end(&client.into(), BY_OPERATOR, io));
+        match self.end_xmpp_session(transaction, &awake, resource, io) || is_client {
+            true => Administered::Done,
+            false => Administered::Unknown,
+        }
+    }
+
+    /// See [`Administer::Disconnect`](super::Administer::Disconnect). The answer follows the commit.
+    pub(super) fn disconnect(&mut self, ticket: u64, account: &BareJid, resource: &str, io: &mut Io<'_>) {
+        let Some((awake, Ok(client))) = self
+            .engine
+            .if_awake(account, io)
+            .map(|it| (it, account.with_resource(resource)))
+        else {
+            let result = Administered::Unavailable;
+            return io.out.push(Output::Administered { ticket, result });
         };
-        self.engine
-            .expel(transaction, index, StreamError::reset(), "ended-by-operator", io);
-        Administered::Done
+        self.clients().disconnect(&client.into(), BY_OPERATOR, io);
+        let mut transaction = Transaction::of(account);
+        self.end_xmpp_session(&mut transaction, &awake, resource, io);
+        transaction.cause(Effect::Administered(ticket, Administered::Done));
+        self.finish(transaction, io);
+    }
+
+    /// Returns whether there was such a session.
+    fn end_xmpp_session(
+        &mut self,
+        transaction: &mut Transaction,
+        account: &Awake<&BareJid>,
+        resource: &str,
+        io: &mut Io<'_>,
+    ) -> bool {
+        let index = self.engine.sessions.of_resource(account, resource);
+        if let Some(index) = index {
+            self.engine
+                .expel(transaction, index, StreamError::reset(), BY_OPERATOR, io);
+        }
+        index.is_some()
     }
 
     /// Counts an account's stored messages and their bytes. With `drop` it deletes the oldest ones and counts those.
