@@ -193,6 +193,14 @@ class Verdicts(unittest.TestCase):
         self.assertEqual([len(outages_rows.compare(outages_rows.Row(""), wait, seen).failures) for wait in (1.2, 1.4)], [0, 1])
         self.assertIn("not compared", outages_rows.compare(outages_rows.Row(""), 1, None).result())
 
+    def test_a_refused_message_that_arrives_is_no_duplicate(self) -> None:
+        def losses(refused: int, redelivered: int) -> list[str]:
+            groups = {"xmpp-senders": {"refused": refused, "redelivered": 0}, "xmpp-recipients": {"refused": 0, "redelivered": redelivered},
+                      "mqtt": {"refused": 0, "redelivered": 9}}
+            return outages_rows.losses([{"totals": Counter(), "groups": groups, "notes": []}])
+
+        self.assertEqual([losses(2, 2), losses(2, 0), losses(2, 3)], [[], [], ["1 XMPP messages came twice"]])
+
     def test_the_devices_of_a_dead_machine_go_to_both_others(self) -> None:
         order = [outages_run.machine(edge) for edge in outages_run.in_turn([mock.Mock(number=number) for number in range(4, 13)])]
         self.assertEqual(Counter(zip(order, order[1:] + order[:1])), {(a, b): 3 for a in range(3) for b in range(3) if a != b})
