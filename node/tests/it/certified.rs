@@ -19,7 +19,7 @@ use tokio_rustls::client::TlsStream;
 use crate::{
     admission::{Anybody, FEATURES, OPEN, Stranger, direct},
     broker::Broker,
-    fleet::until,
+    fleet::{CORES, EDGES, Fleet, until},
     process::{Place, own_address},
 };
 
@@ -206,6 +206,33 @@ async fn a_revoked_certificate_has_no_session_at_an_edge_that_the_command_has_no
     assert!(!heard.contains("late"), "{heard}");
     let heard = thief.until("is revoked").await;
     assert!(!heard.contains("<jid>"), "{heard}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_revocation_by_name_waits_for_the_successor_of_a_leader_that_hangs() {
+    let (files, (ours, pem)) = (tempfile::tempdir().unwrap(), authority("ours"));
+    let ca = files.path().join("ca.pem");
+    std::fs::write(&ca, pem).unwrap();
+    let place = |_| Place::new().with(&[&format!("--set=tls.client_ca={}", ca.display())]);
+    let fleet = Fleet::start_at((0..CORES + EDGES).map(place).collect());
+    let ([edge, _], mut sessions) = (fleet.edges(), Vec::new());
+    // So many that each core leads the shard of some.
+    let names = Vec::from_iter((0..12).map(|number| format!("pump{number}@localhost")));
+    for (serial, name) in (1..).zip(&names) {
+        edge.run(&["user", "add", name, "--password", "pw"]).ok();
+        let stolen = client(&ours, serial, vec![address(name)]);
+        sessions.push(session_at((edge.ip, 5223).into(), &stolen).await.unwrap());
+    }
+
+    fleet.signal(0, "STOP");
+    std::thread::scope(|scope| {
+        for name in &names {
+            scope.spawn(|| edge.run(&["certificate", "revoke", name]).ok());
+        }
+    });
+    for mut session in sessions {
+        session.until("is revoked").await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
