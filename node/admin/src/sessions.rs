@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// Sessions that are ended at the same time, and so share commits.
-const ENDED_AT_ONCE: usize = 64;
+pub(crate) const ENDED_AT_ONCE: usize = 64;
 
 /// Which sessions are listed.
 #[derive(Serialize, Deserialize, JsonSchema)]

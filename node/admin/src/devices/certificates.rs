@@ -20,13 +20,11 @@ use super::{DeviceSearch, scan::Scan, time};
 use crate::{
     api::{Page, Paging, Time, non_empty},
     service::AdminService,
+    sessions::ENDED_AT_ONCE,
 };
 
 /// How long the view of a device waits for the list of revoked certificates.
 const VIEW_PATIENCE: Duration = Duration::from_secs(1);
-
-/// Connections that are found and ended at a time.
-const ENDED_AT_ONCE: usize = 64;
 
 /// The certificate of a client.
 #[derive(Serialize, Deserialize, JsonSchema)]
