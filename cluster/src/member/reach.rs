@@ -6,6 +6,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ops::Range,
     sync::{Arc, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -36,6 +37,9 @@ const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How long witnesses must agree on a missed member: then it is gone, or the link with it is cut.
 const CONFIRMED_AFTER: Duration = Duration::from_secs(3);
+
+/// How long after a look that has found a majority this node is certainly not [unheard](Member::until_unheard).
+const HEARD_FOR: Duration = CONFIRMED_AFTER.saturating_sub(ANSWER_TIMEOUT);
 
 /// How long a cut that another node has named counts, unless it is named again.
 const NAMED_FOR: Duration = Duration::from_secs(2);
@@ -72,6 +76,8 @@ pub(super) struct Reach {
     in_majority: Option<Instant>,
     /// When the last look has ended.
     looked: Option<Instant>,
+    /// See [`Member::heard_during`].
+    heard: Option<Range<Instant>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -122,6 +128,12 @@ impl Member {
         while !is_unheard() {
             sleep(LOOK_EVERY).await;
         }
+    }
+
+    /// The latest time, without a gap, in which no member of a majority takes this node for [unheard](Self::until_unheard).
+    /// Its end is in the future while the node is in touch.
+    pub fn heard_during(&self) -> Option<Range<Instant>> {
+        self.0.reach().heard.clone()
     }
 
     /// The links that are cut, between any two members.
@@ -208,6 +220,10 @@ impl Reach {
             self.missed.insert(node, Missed { heard, since, relay });
         }
         self.in_majority = is_in_majority.then(|| self.in_majority.unwrap_or(now));
+        if is_in_majority {
+            let unbroken = self.heard.take().filter(|heard| now < heard.end);
+            self.heard = Some(unbroken.map_or(now, |heard| heard.start)..now + HEARD_FOR);
+        }
         self.named.retain(|_, (at, _)| now < *at + NAMED_FOR);
     }
 }
@@ -382,6 +398,19 @@ mod tests {
         seconds.extend([(None, true); 2]);
         let (reach, now) = after(&seconds);
         assert!(reach.is_gone(EDGE, now));
+    }
+
+    #[test]
+    fn a_node_is_heard_anew_after_it_was_cut_off_or_paused_for_seconds() {
+        let (reach, now) = after(&[(None, true), (None, false), (None, true)]);
+        assert_eq!(reach.heard, Some(now - Duration::from_secs(2)..now + HEARD_FOR));
+        let (mut reach, mut now) = after(&[(None, true), (None, false), (None, false), (None, false)]);
+        assert!(reach.heard.as_ref().unwrap().end < now);
+        for _ in 0..2 {
+            now += CONFIRMED_AFTER;
+            reach.note(Vec::new(), true, now);
+            assert_eq!(reach.heard, Some(now..now + HEARD_FOR));
+        }
     }
 
     #[test]

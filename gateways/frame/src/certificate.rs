@@ -5,7 +5,8 @@
 use std::{
     io,
     pin::Pin,
-    task::{Context, Poll},
+    sync::Arc,
+    task::{Context, Poll, ready},
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -20,12 +21,28 @@ use crate::{Credentials, Gateway, Lapse, RelayedLogin, credentials::Form};
 
 const PURPOSE: &str = "client certificate";
 
-/// A stream that fails once its client's certificate has lapsed.
-struct Watched {
-    stream: TlsStream<TcpStream>,
+/// Waits until a process that may have missed a revocation has read the revoked certificates again. Cancel safe.
+pub type Doubt = Pin<Box<dyn Future<Output = ()> + Send + Sync>>;
+
+/// Returns a [`Doubt`] while the process may have missed a revocation.
+pub type DoubtSource = Arc<dyn Fn() -> Option<Doubt> + Send + Sync>;
+
+/// A stream that fails once its client's certificate has lapsed, and passes no byte during a [`Doubt`].
+pub struct Watched<S> {
+    stream: S,
     /// `None` at a listener that needs no certificate.
     lapse: Option<Lapse>,
     has_lapsed: bool,
+    doubts: Option<DoubtSource>,
+    /// The doubts for which a reader and a writer wait. They may be different tasks.
+    waits: [Option<Doubt>; 2],
+}
+
+/// An index of [`Watched::waits`].
+#[derive(Clone, Copy)]
+enum Half {
+    Reading,
+    Writing,
 }
 
 /// Reads the secret of a relayed login by certificate: the client's chain, its own certificate first.
@@ -56,11 +73,13 @@ impl Gateway {
     pub fn watched(&self, stream: TlsStream<TcpStream>) -> impl AsyncRead + AsyncWrite + Unpin + Send + Sync + use<> {
         let (socket, connection) = stream.get_ref();
         let shown = self.0.config.lapses.as_ref().zip(connection.peer_certificates());
-        Watched {
-            lapse: shown.and_then(|(lapses, chain)| lapses(socket.local_addr().ok(), chain)),
-            has_lapsed: false,
-            stream,
-        }
+        let lapse = shown.and_then(|(lapses, chain)| lapses(socket.local_addr().ok(), chain));
+        Watched::new(stream, lapse, self.0.doubts.get().cloned())
+    }
+
+    /// Has the [watched](Self::watched) streams wait during these doubts. Only the first call counts.
+    pub fn wait_during(&self, doubts: DoubtSource) {
+        self.0.doubts.get_or_init(|| doubts);
     }
 
     /// The login to relay for [`Form::Certificate`]; `None` if no gateway has sealed it.
@@ -71,36 +90,57 @@ impl Gateway {
     }
 }
 
-impl Watched {
+impl<S: Unpin> Watched<S> {
+    /// Without a `lapse`, the stream neither fails nor waits.
+    pub fn new(stream: S, lapse: Option<Lapse>, doubts: Option<DoubtSource>) -> Self {
+        Self {
+            stream,
+            doubts: doubts.filter(|_| lapse.is_some()),
+            lapse,
+            has_lapsed: false,
+            waits: [None, None],
+        }
+    }
+
+    /// Ends the watching.
+    pub fn into_inner(self) -> S {
+        self.stream
+    }
+
     /// The stream, while the certificate holds. The task is woken when it lapses.
-    fn checked(&mut self, context: &mut Context<'_>) -> io::Result<Pin<&mut TlsStream<TcpStream>>> {
+    fn checked(&mut self, half: Half, context: &mut Context<'_>) -> Poll<io::Result<Pin<&mut S>>> {
+        let wait = &mut self.waits[half as usize];
+        while let Some(doubt) = wait.take().or_else(|| self.doubts.as_ref()?()) {
+            ready!(wait.insert(doubt).as_mut().poll(context));
+            *wait = None;
+        }
         let is_over = |lapse: &mut Lapse| lapse.as_mut().poll(context).is_ready();
         self.has_lapsed = self.has_lapsed || self.lapse.as_mut().is_some_and(is_over);
         if self.has_lapsed {
             let sentence = "the client's certificate has expired or is revoked";
-            return Err(io::Error::new(io::ErrorKind::PermissionDenied, sentence));
+            return Poll::Ready(Err(io::Error::new(io::ErrorKind::PermissionDenied, sentence)));
         }
-        Ok(Pin::new(&mut self.stream))
+        Poll::Ready(Ok(Pin::new(&mut self.stream)))
     }
 }
 
-impl AsyncRead for Watched {
+impl<S: AsyncRead + Unpin> AsyncRead for Watched<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        self.checked(context)?.poll_read(context, buffer)
+        ready!(self.checked(Half::Reading, context))?.poll_read(context, buffer)
     }
 }
 
-impl AsyncWrite for Watched {
+impl<S: AsyncWrite + Unpin> AsyncWrite for Watched<S> {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.checked(context)?.poll_write(context, bytes)
+        ready!(self.checked(Half::Writing, context))?.poll_write(context, bytes)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.checked(context)?.poll_flush(context)
+        ready!(self.checked(Half::Writing, context))?.poll_flush(context)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -1,6 +1,10 @@
 //! The handle that all gateways of a process share.
 
-use std::{net::SocketAddr, path::Path, sync::Arc};
+use std::{
+    net::SocketAddr,
+    path::Path,
+    sync::{Arc, OnceLock},
+};
 
 use heronry_client::{Mechanism, Options, Tls, Trust, jid::BareJid};
 use heronry_xmpp::{sasl::ScramHash, xep::gateway_store::SERVICE_ACCOUNT};
@@ -14,8 +18,8 @@ use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Config, Error, ErrorKind, HttpClient, Limits, Origin, Protocol, Secret, StartError, TlsSource, claims::Claims,
-    listener::Listeners, metrics, peers::Peers, pool::Pool, random_id,
+    Config, DoubtSource, Error, ErrorKind, HttpClient, Limits, Origin, Protocol, Secret, StartError, TlsSource,
+    claims::Claims, listener::Listeners, metrics, peers::Peers, pool::Pool, random_id,
 };
 
 /// The gateways' access to the broker. Clones share it; it runs until [`stop`](Self::stop).
@@ -34,6 +38,7 @@ pub(crate) struct Shared {
     pub(crate) bodies: Semaphore,
     /// Room for reports of refusals.
     pub(crate) reports: Arc<Semaphore>,
+    pub(crate) doubts: OnceLock<DoubtSource>,
     trust: Trust,
     http: HttpClient,
 }
@@ -55,6 +60,7 @@ impl Gateway {
             stopped: CancellationToken::new(),
             bodies: Semaphore::new(config.limits.bodies_bytes_max.min(Semaphore::MAX_PERMITS)),
             reports: Arc::new(Semaphore::new(crate::losses::REPORTS_MAX)),
+            doubts: OnceLock::new(),
             trust: trust(config.broker_ca.as_deref())?,
             http: HttpClient::new(&config.callbacks, config.limits.body_bytes_max)?,
             config,

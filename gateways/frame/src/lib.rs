@@ -59,7 +59,7 @@ pub use heronry_xmpp::secret::SecretText;
 
 pub use self::{
     callback::{HttpClient, Outgoing, Reply},
-    certificate::relayed_chain,
+    certificate::{Doubt, DoubtSource, Watched, relayed_chain},
     config::{Callbacks, Config, Lapse, LapseSource, Limits, ListenerTls, TlsSource},
     credentials::{Credentials, Grant},
     error::{Error, ErrorKind, StartError},

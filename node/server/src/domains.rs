@@ -29,8 +29,12 @@ use heronry_node_runtime::{
     edge::Edge,
     wire::administer::{Answer, Ask},
 };
+use heronry_node_tls::RevokedIds;
 use heronry_xmpp::{hex, jid::BareJid, random::Random as _, stream::AddedDomains};
-use tokio::sync::{Mutex, watch};
+use tokio::{
+    sync::{Mutex, watch},
+    time::Instant,
+};
 
 use super::accounts::{Accounts, refused};
 
@@ -113,6 +117,28 @@ pub(super) fn follow(member: &Member, accounts: &Arc<Accounts>) {
     });
 }
 
+/// Ends the doubts of connections about the revoked certificates, for ever. A revocation does not wait for a node that
+/// nobody hears, so such a node reads the certificates when it is heard again.
+pub(super) fn vouch_for(revoked: RevokedIds, accounts: Arc<Accounts>) -> impl Future<Output = ()> {
+    revoked.vouch_until(Instant::now());
+    async move {
+        let mut read_after = None;
+        loop {
+            revoked.until_doubted().await;
+            loop {
+                let heard = accounts.member().ok().and_then(|member| member.heard_during());
+                if let Some(heard) = heard.filter(|heard| Instant::now() < heard.end)
+                    && (read_after == Some(heard.start) || accounts.read_revoked().await.is_ok())
+                {
+                    read_after = Some(heard.start);
+                    break revoked.vouch_until(heard.end);
+                }
+                tokio::time::sleep(AGAIN).await;
+            }
+        }
+    }
+}
+
 /// Has the node deny no domain while the cluster awaits a restore, nor before it has read those that this has brought.
 pub(super) async fn await_restored(accounts: Arc<Accounts>) {
     loop {
@@ -189,7 +215,7 @@ impl Accounts {
 
     /// Brings this node's directory up to date.
     pub(super) async fn read_domains(&self) -> Result<(), BrokerError> {
-        let _turn = self.directory.reading.lock().await;
+        let turn = self.directory.reading.lock().await;
         // A node that has the mark before the level would take the domains for none.
         self.require_level(levels::TENANTS, "a domain", FIRST_SHARD)?;
         // Each shard has the rows before the mark changes, so tenants do not depend on the first one.
@@ -198,6 +224,13 @@ impl Accounts {
         let rows = self.domain_rows_in(led.unwrap_or(FIRST_SHARD)).await?;
         self.router.registry().ledger().set_domains(&self.domains, &rows);
         self.directory.replace(rows);
+        drop(turn);
+        self.read_revoked().await
+    }
+
+    /// Brings the revoked certificates of this node's edge up to date.
+    async fn read_revoked(&self) -> Result<(), BrokerError> {
+        let _turn = self.directory.reading.lock().await;
         let revoked = self.revoked_certificates().await?;
         if let Some(edge) = self.directory.edge.upgrade() {
             edge.replace_revoked(&revoked);

@@ -116,7 +116,7 @@ impl Listening {
 
 /// What ends with the node. Fields are dropped in this order.
 struct Running {
-    backups: tokio_util::task::AbortOnDropHandle<()>,
+    background: tokio_util::task::AbortOnDropHandle<()>,
     sinks: Option<sinks::SinkPart>,
     gateways: Option<gateways::GatewayPart>,
     /// Of listeners that are not open yet.
@@ -323,8 +323,8 @@ impl Running {
             tracing::warn!("not every connection could be ended in time");
         }
         backups.until_shipped().await;
-        self.backups.abort();
-        let _ = self.backups.await;
+        self.background.abort();
+        let _ = self.background.await;
         self.shards.settle().await;
         self.member.step_down().await;
         self.shards.stop().await;

@@ -127,8 +127,9 @@ pub(super) async fn start<N: Net>(config: Config, machine: Platform<N>) -> Resul
     ));
     let backups = Arc::clone(&broker.accounts.backups).run(Arc::<LocalBroker>::clone(&broker));
     let restored = domains::await_restored(Arc::clone(&broker.accounts));
-    let backups = tokio::spawn(async move {
-        tokio::join!(backups, restored);
+    let vouching = domains::vouch_for(edge_part.tls.revoked.clone(), Arc::clone(&broker.accounts));
+    let background = tokio::spawn(async move {
+        tokio::join!(backups, restored, vouching);
     });
     Ok(Node {
         broker,
@@ -139,7 +140,7 @@ pub(super) async fn start<N: Net>(config: Config, machine: Platform<N>) -> Resul
         agreed,
         tls: Arc::clone(&edge_part.tls),
         running: Mutex::new(Some(Running {
-            backups: AbortOnDropHandle::new(backups),
+            background: AbortOnDropHandle::new(background),
             sinks: None,
             gateways: None,
             addresses,

@@ -208,6 +208,57 @@ async fn a_revoked_certificate_has_no_session_at_an_edge_that_the_command_has_no
     assert!(!heard.contains("<jid>"), "{heard}");
 }
 
+/// A request for a BOSH session, and one to the HTTP gateway with the password `juliet`.
+fn web_requests() -> [String; 2] {
+    const BOSH: &str = "<body xmlns='http://jabber.org/protocol/httpbind' rid='1' to='localhost' wait='60' hold='1' \
+                        ver='1.11' xmlns:xmpp='urn:xmpp:xbosh' xmpp:version='1.0'/>";
+    let length = BOSH.len();
+    [
+        format!("POST /bosh HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n{BOSH}"),
+        "GET /v1/tokens HTTP/1.1\r\nHost: localhost\r\nAuthorization: Basic anVsaWV0Omp1bGlldA==\r\n\r\n".to_owned(),
+    ]
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn bosh_and_gateways_read_the_revoked_certificates_first_at_an_edge_that_the_command_has_not_waited_for() {
+    let (files, (ours, pem)) = (tempfile::tempdir().unwrap(), authority("ours"));
+    let ca = files.path().join("ca.pem").display().to_string();
+    std::fs::write(&ca, pem).unwrap();
+    let [core, edge, _] = trusting(&ca);
+    let listeners @ [https, gateway] = [5443, 8443].map(|port| SocketAddr::from((edge.ip, port)));
+    let edge = edge.with(&[
+        &format!("--set=edge.https={https}"),
+        &format!("--set=gateway.http.listen_tls={gateway}"),
+        &format!("--set=tls.client_listeners={https}=required,{gateway}=required"),
+        "--set=limits.gateway.request_timeout=10m",
+        "--set=limits.http.idle_timeout=10m",
+    ]);
+    let (_core, paused) = (core.start(), edge.start());
+    core.run(&["user", "add", "juliet", "--password", "juliet"]).ok();
+    let [stolen, other] = [1, 2].map(|serial| client(&ours, serial, Vec::new()));
+    let chain = stolen.client_auth_cert_resolver.resolve(&[], &[]).unwrap();
+    let id = heronry_xmpp::hex::encode(&heronry_node_tls::certificate_id(&chain.cert[0]).unwrap());
+    let mut connections = Vec::new();
+    for (at, request) in listeners.into_iter().zip(web_requests()) {
+        for (config, is_valid) in [(&stolen, false), (&other, true)] {
+            let mut device = Stranger::new(direct(at, config).await.unwrap());
+            device.say(&request).await;
+            device.until("HTTP/1.1 200").await;
+            connections.push((is_valid, request.clone(), device));
+        }
+    }
+
+    paused.signal("STOP");
+    core.run(&["certificate", "revoke", "--id", &id]).ok();
+    for (_, request, device) in &mut connections {
+        device.say(request).await;
+    }
+    paused.signal("CONT");
+    for (is_valid, request, mut device) in connections {
+        assert_eq!(device.try_until("HTTP/1.1 200").await.is_some(), is_valid, "{request}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_revocation_by_name_waits_for_the_successor_of_a_leader_that_hangs() {
     let (files, (ours, pem)) = (tempfile::tempdir().unwrap(), authority("ours"));
@@ -300,8 +351,6 @@ async fn a_session_does_not_outlast_the_certificate_that_began_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_connection_of_bosh_or_a_gateway_ends_with_the_certificate_that_its_listener_needs() {
-    const BOSH: &str = "<body xmlns='http://jabber.org/protocol/httpbind' rid='1' to='localhost' wait='60' hold='1' \
-                        ver='1.11' xmlns:xmpp='urn:xmpp:xbosh' xmpp:version='1.0'/>";
     let files = tempfile::tempdir().unwrap();
     let (ours, pem) = authority("ours");
     let (ca, crl) = (files.path().join("ca.pem"), files.path().join("crl.pem"));
@@ -320,11 +369,9 @@ async fn a_connection_of_bosh_or_a_gateway_ends_with_the_certificate_that_its_li
     .await;
     broker.user("juliet").await;
     let listeners = [broker.node.http(), &broker.node.gateways()].concat();
-    let length = BOSH.len();
-    let bosh = format!("POST /bosh HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n{BOSH}");
-    let by_password = "GET /v1/tokens HTTP/1.1\r\nHost: localhost\r\nAuthorization: Basic anVsaWV0Omp1bGlldA==\r\n\r\n";
+    let [bosh, by_password] = web_requests();
     let mut connections = Vec::new();
-    for (key, request) in [("https", &*bosh), ("listen_tls", by_password)] {
+    for (key, request) in [("https", &*bosh), ("listen_tls", &*by_password)] {
         let (_, at) = listeners.iter().find(|(name, _)| name.ends_with(key)).unwrap();
         for serial in [666, 1] {
             let config = client(&ours, serial, Vec::new());

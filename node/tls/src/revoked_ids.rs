@@ -6,10 +6,14 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
+use heronry_gateway::{Doubt, DoubtSource};
 use metrics::gauge;
 use rustls::CertificateError;
 use sha2::{Digest as _, Sha256};
-use tokio::sync::watch;
+use tokio::{
+    sync::{Notify, watch},
+    time::Instant,
+};
 use x509_parser::asn1_rs::{Any, FromDer as _};
 
 /// The beginning of the SHA-256 of a certificate's signed part (RFC 5280 §4.1.1.1). A usual fingerprint would not do:
@@ -22,6 +26,10 @@ pub struct RevokedIds {
     ids: watch::Sender<BTreeSet<CertificateId>>,
     /// There are some, and they are not known yet.
     are_awaited: Arc<AtomicBool>,
+    /// Until when no revocation is answered without this process. `None`: no revocation waits for it anyway.
+    complete_until: watch::Sender<Option<Instant>>,
+    /// A connection has found that time over.
+    doubted: Arc<Notify>,
 }
 
 /// The id of a certificate; `None` if that is not DER.
@@ -56,6 +64,29 @@ impl RevokedIds {
     /// No certificate is taken until they are [replaced](Self::replace).
     pub fn await_list(&self) {
         self.are_awaited.store(true, Ordering::Release);
+    }
+
+    /// Notes until when no revocation is answered without this process. After that time there are [doubts](Self::doubts).
+    pub fn vouch_until(&self, end: Instant) {
+        self.complete_until.send_replace(Some(end));
+    }
+
+    /// Waits until a connection needs somebody to [vouch](Self::vouch_until).
+    pub async fn until_doubted(&self) {
+        self.doubted.notified().await;
+    }
+
+    /// What connections wait for whose certificates no shard sees.
+    pub fn doubts(&self) -> DoubtSource {
+        let (complete_until, doubted) = (self.complete_until.clone(), Arc::clone(&self.doubted));
+        Arc::new(move || -> Option<Doubt> {
+            let end = (*complete_until.borrow()).filter(|end| *end <= Instant::now())?;
+            let mut changes = complete_until.subscribe();
+            doubted.notify_one();
+            Some(Box::pin(async move {
+                while *changes.borrow() == Some(end) && changes.changed().await.is_ok() {}
+            }))
+        })
     }
 
     /// Refuses a certificate that is revoked, or may be.

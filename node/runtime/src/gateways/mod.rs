@@ -21,8 +21,8 @@ pub fn frame(
     secret: Secret,
     tls: Arc<Tls>,
 ) -> Result<Gateway, StartError> {
-    let watching = Arc::clone(&tls);
-    Ok(Gateway::new(heronry_gateway::Config {
+    let (watching, doubts) = (Arc::clone(&tls), tls.revoked.doubts());
+    let gateway = Gateway::new(heronry_gateway::Config {
         domains: config.domains.clone(),
         added_domains,
         local_names: config.gateway.local_names,
@@ -41,5 +41,7 @@ pub fn frame(
             .collect(),
         callbacks: config.gateway.callbacks.clone(),
         limits: config.limits.gateway.clone(),
-    })?)
+    })?;
+    gateway.wait_during(doubts);
+    Ok(gateway)
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
+use heronry_gateway::Watched;
 use heronry_node_config::{Begins, Site};
 use hyper::{server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -52,10 +53,7 @@ async fn serve(peer: &Peer, site: Site, socket: Socket) -> hyper::Result<()> {
     let (edge, config) = (&peer.edge, &peer.http.config);
     // A BOSH session has no socket whose certificate its stream could watch.
     let lapse = edge.tls.lapse(socket.local(), socket.client_chain());
-    let has_lapsed = async {
-        lapse?.await;
-        Some(())
-    };
+    let watched = Watched::new(Transport(socket), lapse, Some(edge.tls.revoked.doubts()));
     let has_request = AtomicBool::new(false);
     let service = service_fn(|request| {
         has_request.store(true, Ordering::Relaxed);
@@ -67,20 +65,19 @@ async fn serve(peer: &Peer, site: Site, socket: Socket) -> hyper::Result<()> {
         .max_header_size(config.head_bytes_max)
         .max_buf_size(config.head_bytes_max)
         .title_case_headers(true)
-        .serve_connection(TokioIo::new(Transport(socket)), service);
+        .serve_connection(TokioIo::new(watched), service);
     let is_silent = async {
         tokio::time::sleep(edge.config.limits.patience.header).await;
         !has_request.load(Ordering::Relaxed)
     };
     let parts = tokio::select! {
         parts = connection.without_shutdown() => parts?,
-        Some(()) = has_lapsed => return Ok(()),
         true = is_silent => {
             metrics::timed_out("header");
             return Ok(());
         }
     };
-    let transport = parts.io.into_inner();
+    let transport = parts.io.into_inner().into_inner();
     let upgraded = peer.permits().upgraded.take();
     match upgraded {
         // RFC 6455 §4.1: a client waits for the response before it sends frames.
