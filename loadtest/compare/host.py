@@ -33,9 +33,22 @@ def cpu_seconds(pid: int) -> float:
     return time.clock_gettime(~pid << 3 | 2)
 
 
+def processor_seconds() -> dict[str, float]:
+    """How all processors have spent their time, by the names in proc_stat(5)."""
+    names = "user", "nice", "system", "idle", "iowait", "irq", "softirq", "steal"
+    ticks = Path("/proc/stat").read_text().split(maxsplit=len(names) + 1)[1:]
+    return {name: int(count) / os.sysconf("SC_CLK_TCK") for name, count in zip(names, ticks)}
+
+
 def stolen_seconds() -> float:
-    """Time for which a hypervisor has run other machines on this one's processors (`steal` in proc_stat(5))."""
-    return int(Path("/proc/stat").read_text().split(maxsplit=9)[8]) / os.sysconf("SC_CLK_TCK")
+    """Time for which a hypervisor has run other machines on this one's processors."""
+    return processor_seconds()["steal"]
+
+
+def idle_share(before: dict[str, float], after: dict[str, float]) -> float:
+    """The part of the time between two results of `processor_seconds` in which the processors had nothing to do."""
+    spent = {name: after[name] - before[name] for name in after}
+    return (spent["idle"] + spent["iowait"]) / sum(spent.values())
 
 
 def private_bytes(pid: int) -> int:

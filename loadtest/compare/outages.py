@@ -6,7 +6,8 @@
 
 Half of the devices speak MQTT and half XMPP, with persistent sessions, and each sends its partner a message once a minute. Those of MQTT
 have wills, which a watcher counts. Probes send four messages a second from the two machines that stay, and measure the longest wait
-for an acknowledgement or a delivery. Each phase gives rows of a table:
+for an acknowledgement or a delivery. The first row of the table has that wait without a fault, and says whether the host is saturated.
+Each phase gives further rows:
 
     limit    The cores are limited to half of the CPU time that they were using, by cgroups if the host allows that, or else by SIGSTOP and
              SIGCONT. No connection may close, no error and no will may come, no leadership may move, and the backlog has to drain.
@@ -39,7 +40,7 @@ from outages_run import Load, Machines
 
 SETUPS = {"both": (30_000, "three nodes with both roles"), "apart": (100_000, "three cores and nine edges")}
 PHASES = ("limit", "pauses", "core", "machine")
-CORE_KILLED, MACHINE_KILLED = "one core is killed", "a whole machine is killed"
+NO_FAULT, CORE_KILLED, MACHINE_KILLED = "no fault", "one core is killed", "a whole machine is killed"
 
 
 @dataclass
@@ -60,6 +61,8 @@ class Result:
 
 
 def starve(load: Load, options: argparse.Namespace) -> Iterator[Row]:
+    load.begin(NO_FAULT)
+    yield rows.without_fault(NO_FAULT, *load.watch_without_fault(max(1, options.limited_seconds / 6)))
     if "limit" in options.phases:
         name = f"the cores have half of their CPU for {number(options.limited_seconds)} s"
         load.begin(name)

@@ -10,6 +10,8 @@ from command import Table, number
 LIMITED_TO, LIMITED_TO_AT_MOST = 0.5, 0.65
 # Two kills of the same program differ by so many seconds, depending on when it has last answered a ping.
 KILL_NOISE_SECONDS = 0.1
+# A host that is idle for less than this share of the time is saturated.
+IDLE_MIN = 0.1
 # Counts of the load tool that a fault must not raise.
 FORBIDDEN = {"refused": "messages were refused", "sessions_lost": "sessions were lost", "wills": "wills were published"}
 # The same for what is known only at the end. Every session is persistent, so no message may be dropped.
@@ -62,6 +64,14 @@ def undisturbed(name: str, seen: Seen, sockets: int = 0, may_have_wills: bool = 
     row.require(closed == 0, f"{number(closed)} connections were closed")
     for count, what in FORBIDDEN.items():
         row.require(seen.count(count) == 0 or (count == "wills" and may_have_wills), f"{number(seen.count(count))} {what}")
+    return row
+
+
+def without_fault(name: str, seen: Seen, idle: float) -> Row:
+    """The survivors of a kill have more work than before, so the waits of a saturated host say little about the cluster."""
+    row = undisturbed(name, seen)
+    row.measured[1:] = [f"the host is {number(100 * idle)} % idle"]
+    row.reservation = "passed, but the host is saturated, which lengthens the waits below" if idle < IDLE_MIN else ""
     return row
 
 

@@ -184,6 +184,12 @@ class Load:
         self.probes.latest()
         self.probes.longest_wait = 0
 
+    def watch_without_fault(self, seconds: float) -> tuple[Seen, float]:
+        """Gives what has happened in that time, and the share of it in which this host was idle."""
+        before = host.processor_seconds()
+        seen = self.see(until=time.monotonic() + seconds)
+        return seen, host.idle_share(before, host.processor_seconds())
+
     def pause(self, nodes: Sequence[Node], seconds: float) -> None:
         try:
             for node in nodes:

@@ -22,6 +22,7 @@ import bench_streams
 import bench_tables
 import command
 import disaster
+import host
 import million_fleet
 import outages_rows
 import outages_run
@@ -80,7 +81,7 @@ class Runs(unittest.TestCase):
         self.script("outages.py --setups both --devices 40 --interval 2 --probes 2 --shards 3 --pauses 0.2 --limited-seconds 2 --grace 5 --wait-max 600",
                     exit_code=None)
         result, = json.loads((self.out / "outages.json").read_text())
-        self.assertEqual((result["stopped"], len(result["rows"])), (None, 6))
+        self.assertEqual((result["stopped"], len(result["rows"])), (None, 7))
         self.assertEqual([it["failures"] for it in result["rows"][-2:]], [[], []])
         self.assertGreater(sum(result["closes"].values()), 0)
 
@@ -185,6 +186,13 @@ class Verdicts(unittest.TestCase):
             self.assertEqual(len(outages_rows.undisturbed("", dataclasses.replace(calm, **change)).failures), 1, change)
         self.assertEqual([len(outages_rows.limited("", calm, 1, during, moves, "").failures) for during, moves in ((0.5, 0), (0.9, 0), (0, 0), (0.5, 1))],
                          [0, 1, 1, 1])
+
+    def test_a_host_without_idle_time_is_named_as_saturated(self) -> None:
+        calm = outages_rows.Seen(Counter(delivered=1), Counter(delivered=1), {}, 0.3, 2.0)
+        before = dict.fromkeys(host.processor_seconds(), 100.0)
+        shares = [host.idle_share(before, before | {"user": 200.0 - idle, "idle": 100.0 + idle}) for idle in (4, 40)]
+        self.assertEqual(shares, [0.04, 0.4])
+        self.assertEqual(["saturated" in outages_rows.without_fault("", calm, share).result() for share in shares], [True, False])
 
     def test_a_kill_is_judged_by_its_wait_and_excuses_only_its_own_sockets(self) -> None:
         seen = outages_rows.Seen(Counter(delivered=1, disconnects=5, wills=1), Counter(delivered=1), {}, 1.2, 8.0)
