@@ -220,7 +220,7 @@ pub trait Broker: Send + Sync + 'static {
     }
 
     /// Waits until all nodes have read the revoked certificates. One that nobody hears does so when it is back.
-    /// Returns whether there is such a node, and the shards can end its connections in its place.
+    /// Returns whether there is such an edge, and the shards can end its connections in its place.
     fn announce_revocations(&self) -> impl Future<Output = Result<bool, BrokerError>> + Send {
         async { Err(not_here()) }
     }

@@ -269,7 +269,7 @@ impl Accounts {
     }
 
     /// Changes the map's mark, and waits until all nodes have read the domains, except for those that nobody hears.
-    /// Returns whether all have read them.
+    /// Returns whether all edges have read them.
     pub(super) async fn announce_domains(&self) -> Result<bool, BrokerError> {
         let (member, mut mark) = (self.member()?, [0; 8]);
         SystemRandom.fill(&mut mark);
@@ -288,8 +288,11 @@ impl Accounts {
         });
         let map = map.await?;
         let present = map.members().filter(|(_, it)| it.state.is_present());
-        let others: Vec<_> = present.map(|(node, _)| node).collect();
-        let tell = |node| patiently(move || self.have_domains_read(member, node));
+        let others: Vec<_> = present.map(|(node, it)| (node, it.roles.edge)).collect();
+        let tell = |(node, is_edge): (_, bool)| async move {
+            let has_read = patiently(move || self.have_domains_read(member, node)).await?;
+            Ok::<_, BrokerError>(has_read || !is_edge)
+        };
         Ok(!try_join_all(others.into_iter().map(tell)).await?.contains(&false))
     }
 

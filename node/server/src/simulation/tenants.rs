@@ -190,6 +190,24 @@ fn a_removal_is_answered_only_when_an_edge_knows_it_that_was_paused_or_is_cut_of
     stories.into_iter().for_each(|story| play(APART, story));
 }
 
+/// A revocation searches all devices only if an edge has not been told.
+#[test]
+fn an_announcement_misses_a_dead_edge_and_no_dead_core() {
+    in_world(1, |seed, aloud| {
+        let mut world = World::of(Some(APART), seed, aloud);
+        world.found();
+        world.until("no shard moves", |world| world.hosts.values().all(is_placed));
+        for (dead, have_edges_read) in [(3, true), (5, false)] {
+            world.host(dead).crash(false);
+            let announced = world.on_node(1, "the announcement", |node| async move {
+                node.broker.accounts.announce_domains().await.expect("an answer")
+            });
+            assert_eq!(announced, have_edges_read, "{dead}");
+        }
+        History::default()
+    });
+}
+
 /// Removes the domain at the first node while its pings to an edge fail, and lets a paused edge go on a little later.
 fn remove_while_unheard(world: &mut World, edge: HostId) {
     let [asked, unheard] = [1, edge].map(|host| world.hosts[&host].node().expect("a node"));
