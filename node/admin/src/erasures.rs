@@ -13,7 +13,7 @@ use heronry_broker::{
 };
 use heronry_mqtt::topic::is_filter;
 use heronry_node_clock::{micros, unix_micros};
-use heronry_node_control::{BrokerError, ShardOfMap, Target, patience::PATIENCE, patiently};
+use heronry_node_control::{BrokerError, ShardOfMap, Target, patiently};
 use heronry_xmpp::jid::BareJid;
 use prost::Message as _;
 use schemars::JsonSchema;
@@ -215,15 +215,9 @@ impl AdminService {
 
     /// When the account that has this name now was made.
     async fn creation_of(&self, account: &BareJid) -> Result<Option<u64>, Status> {
-        let until = Instant::now() + PATIENCE;
-        loop {
-            match self.listed_account(account.as_str()).await {
-                Err(status) if status.code() == tonic::Code::NotFound => return Ok(None),
-                Err(status) if status.code() == tonic::Code::Unavailable && Instant::now() < until => {
-                    sleep(AWAIT.0).await;
-                }
-                listed => return listed.map(|it| Some(it.created.0)),
-            }
+        match patiently(|| self.listed_account(account.as_str())).await {
+            Err(status) if status.code() == tonic::Code::NotFound => Ok(None),
+            listed => listed.map(|it| Some(it.created.0)),
         }
     }
 

@@ -11,11 +11,11 @@ use heronry_broker::{
     sizes::Bound,
 };
 use heronry_mqtt::{Properties, Property, QoS};
-use heronry_node_control::Target;
+use heronry_node_control::{Target, patience::patiently_until};
 use heronry_proto::admin::{RetainedImportReply, RetainedImportRequest, RetainedRefusal, RetainedValue};
 use heronry_xmpp::{jid::BareJid, xml::are_chars};
 use tokio::time::Instant;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::service::AdminService;
 
@@ -24,8 +24,6 @@ pub const VALUES_MAX: usize = 256;
 
 /// How long a shard that is busy or has no leader is asked again.
 const PATIENCE: Duration = Duration::from_secs(20);
-
-const TRY_AGAIN: Duration = Duration::from_millis(100);
 
 /// Whether the topic has taken the value, or the reason why it cannot have it.
 type Offered = Result<bool, String>;
@@ -67,22 +65,18 @@ impl AdminService {
             message,
         }));
         let (shard, until) = (Target::Slot(node.slot()), Instant::now() + PATIENCE);
-        loop {
-            match self.ask_shard(shard, request.clone()).await {
-                Ok(Administered::Reply(reply)) => {
-                    let error = reply.stanza_error();
-                    let reason = error.map(|error| {
-                        error
-                            .text
-                            .as_ref()
-                            .map_or_else(|| error.to_string(), ToString::to_string)
-                    });
-                    return Ok(Err(format!("the topic refuses it: {}", reason.unwrap_or_default())));
-                }
-                Ok(answer) => return Ok(Ok(answer == Administered::Done)),
-                Err(status) if status.code() != Code::Unavailable || Instant::now() >= until => return Err(status),
-                Err(_) => tokio::time::sleep(TRY_AGAIN).await,
+        match patiently_until(until, || self.ask_shard(shard, request.clone())).await? {
+            Administered::Reply(reply) => {
+                let error = reply.stanza_error();
+                let reason = error.map(|error| {
+                    error
+                        .text
+                        .as_ref()
+                        .map_or_else(|| error.to_string(), ToString::to_string)
+                });
+                Ok(Err(format!("the topic refuses it: {}", reason.unwrap_or_default())))
             }
+            answer => Ok(Ok(answer == Administered::Done)),
         }
     }
 }

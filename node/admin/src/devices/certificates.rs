@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use heronry_broker::{admin_access::AccessStep, devices::Certificate, shard::Administer};
-use heronry_node_control::{BrokerError, Target, patience::PATIENCE, patiently};
+use heronry_node_control::{Target, patience::PATIENCE, patiently};
 use heronry_node_runtime::edge::certificates::of_pem;
 use heronry_node_tls::CertificateId;
 use heronry_proto::admin::{self as proto, ClientCertificate};
@@ -14,7 +14,7 @@ use heronry_xmpp::{
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::{DeviceSearch, scan::Scan, time};
 use crate::{
@@ -62,7 +62,7 @@ impl AdminService {
     /// Revokes a certificate. With the answer no node that is alive takes it. May be repeated.
     pub(crate) async fn revoke_certificate(&self, which: CertificateRevocation) -> Result<DeviceCertificate, Status> {
         let certificate = match (&which.device, &which.id, &which.pem) {
-            (Some(device), id, None) => patiently(|| self.try_to_find_certificate(device, id.as_deref())).await??,
+            (Some(device), id, None) => patiently(|| self.only_certificate_of(device, id.as_deref())).await?,
             (None, Some(id), None) => Certificate {
                 id: checked_id(id)?.into(),
                 ..Certificate::default()
@@ -151,18 +151,6 @@ impl AdminService {
                 let id = hex::decode(&certificate.id).unwrap_or_default();
                 certificate.revoked = Some(list.certificates.iter().any(|it| it.id == id));
             }
-        }
-    }
-
-    /// As [`Self::only_certificate_of`]. The outer error says that the device's shard has no leader at present.
-    async fn try_to_find_certificate(
-        &self,
-        name: &str,
-        id: Option<&str>,
-    ) -> Result<Result<Certificate, Status>, BrokerError> {
-        match self.only_certificate_of(name, id).await {
-            Err(status) if status.code() == Code::Unavailable => Err(BrokerError::Unavailable(status.message().into())),
-            found => Ok(found),
         }
     }
 
