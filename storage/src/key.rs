@@ -21,6 +21,8 @@
 //! In format 1 a shard has one generation, a u32. A cut gives slots to other shards together with their generation, so
 //! in format 2 more may follow: for each further run of slots the first slot, u16, and its generation, u32. A store has
 //! format 1 until a cut is applied in it.
+//!
+//! Most keys of rows go on with a byte for their table, and a name that ends with a zero byte. A key up to there is its [`stem`].
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -38,6 +40,9 @@ pub(crate) const META_NODE: &[u8] = b"node";
 pub(crate) const META_SHARDS: &[u8] = b"shards";
 pub(crate) const META_GENERATION: &[u8] = b"generation";
 pub(crate) const META_DOOMED: &[u8] = b"doomed";
+
+/// The name by which a file says that its filter has each [`stem`].
+pub(crate) const STEMS: &str = "heronry.stem.1";
 
 /// Bytes of the slot at the front of a row's key.
 pub(crate) const SLOT_BYTES: usize = 2;
@@ -136,6 +141,14 @@ pub(crate) fn row_place(disk: &[u8]) -> Option<(u16, u32)> {
     Some((slot, u32::from_be_bytes(disk.get(2..6)?.try_into().ok()?)))
 }
 
+/// The beginning of a row's key on disk, up to its first zero byte behind the table and the first byte of the name. Keys with the
+/// same stem are adjacent. Files have filters of stems, so another rule needs another [`STEMS`].
+pub(crate) fn stem(disk: &[u8]) -> Option<&[u8]> {
+    let skipped = SLOT_BYTES + GENERATION_BYTES + 2;
+    let zero = disk.get(skipped..)?.iter().position(|byte| *byte == 0)?;
+    disk.get(..=skipped + zero)
+}
+
 /// The first key of a slot's rows of one generation.
 pub(crate) fn row_first(slot: u16, generation: u32) -> [u8; 6] {
     let mut key = [0; 6];
@@ -174,6 +187,15 @@ mod tests {
             prop_assert_eq!(left.cmp(&right), a.cmp(&b));
             prop_assert_eq!(row_key(&left).unwrap(), a);
             prop_assert_eq!(row_place(&left), Some((slots.0, generation)));
+        }
+
+        #[test]
+        fn a_key_has_the_stem_of_its_prefix(prefix in prop::collection::vec(0..3u8, 0..16), rest: Vec<u8>) {
+            let key = [&prefix[..], &rest].concat();
+            if let Some(found) = stem(&prefix) {
+                prop_assert_eq!(stem(&key), Some(found));
+                prop_assert_eq!(stem(found), Some(found));
+            }
         }
 
         #[test]

@@ -9,7 +9,7 @@ use std::{
 
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamilyDescriptor, DB, DBCompressionType, DBRecoveryMode,
-    IteratorMode, LogLevel, LruCacheOptions, WriteBatch, WriteOptions,
+    IteratorMode, LogLevel, LruCacheOptions, SliceTransform, WriteBatch, WriteOptions,
 };
 
 use super::{
@@ -31,9 +31,9 @@ const MEMTABLES: i32 = 4;
 pub(super) const MEMTABLES_PRESSED: u64 = 3;
 /// Write-ahead logs kept to be written again: a sync of a file that does not grow need not wait for its metadata.
 pub(super) const RECYCLED_LOGS: usize = 4;
-/// What of a memtable's size a filter of its keys may take: 10 bits a key need less than this when rows have some 100
-/// bytes.
-const MEMTABLE_BLOOM_RATIO: f64 = 0.015;
+/// What of a memtable's size a filter of its keys and their stems may take: 10 bits for each need less than this when rows have
+/// some 100 bytes.
+const MEMTABLE_BLOOM_RATIO: f64 = 0.025;
 /// Range deletions after which a memtable of rows is flushed: the first read after each of them sorts all that the
 /// memtable has.
 const MEMTABLE_RANGE_DELETIONS_MAX: u32 = 1024;
@@ -258,7 +258,8 @@ fn open_error(failure: rocksdb::Error) -> StoreError {
 }
 
 fn database_options(options: &Options) -> rocksdb::Options {
-    let mut rocks = rocksdb::Options::default();
+    // An iterator sees all rows, unless it asks for those of one stem.
+    let mut rocks = with_option("prefix_seek_opt_in_only=true");
     rocks.create_if_missing(true);
     rocks.create_missing_column_families(true);
     rocks.set_paranoid_checks(true);
@@ -287,16 +288,27 @@ fn database_options(options: &Options) -> rocksdb::Options {
 /// Of files that are made beside the store and become rows of it.
 pub(super) fn row_file_options() -> rocksdb::Options {
     let mut blocks = BlockBasedOptions::default();
-    filter_rows(&mut blocks);
     let mut rocks = rocksdb::Options::default();
+    filter_rows(&mut rocks, &mut blocks);
     rocks.set_block_based_table_factory(&blocks);
     rocks.set_compression_type(DBCompressionType::Lz4);
     rocks
 }
 
-/// New files of rows get a filter, and it and the index in parts. Those that have them in one piece are read as they
-/// are.
-fn filter_rows(blocks: &mut BlockBasedOptions) {
+/// The default options, and one for which the crate has no method.
+fn with_option(option: &str) -> rocksdb::Options {
+    let options = rocksdb::Options::default().get_options_from_string(option);
+    options.expect("RocksDB knows the option")
+}
+
+/// New files of rows get a filter of their keys and of their stems, and it and the index in parts. Files that have them in one
+/// piece, or no stems, are read as they are.
+fn filter_rows(rocks: &mut rocksdb::Options, blocks: &mut BlockBasedOptions) {
+    rocks.set_prefix_extractor(SliceTransform::create(
+        key::STEMS,
+        |key| key::stem(key).unwrap_or(key),
+        Some(|key| key::stem(key).is_some()),
+    ));
     blocks.set_bloom_filter(10.0, false);
     blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     blocks.set_partition_filters(true);
@@ -320,10 +332,8 @@ fn descriptors(options: &Options, cache: &Cache) -> Vec<ColumnFamilyDescriptor> 
         blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
         let mut rocks = rocksdb::Options::default();
         if bloom {
-            rocks = rocks
-                .get_options_from_string(format!("memtable_max_range_deletions={MEMTABLE_RANGE_DELETIONS_MAX}"))
-                .expect("RocksDB knows the option");
-            filter_rows(&mut blocks);
+            rocks = with_option(&format!("memtable_max_range_deletions={MEMTABLE_RANGE_DELETIONS_MAX}"));
+            filter_rows(&mut rocks, &mut blocks);
             blocks.set_pin_top_level_index_and_filter(true);
             // Rows that are not there are asked for as often as others: what is in memory need not be searched for
             // them.

@@ -52,6 +52,8 @@ impl Rows for RocksRows {
             let bounds = key::row(prefix, generation).zip(key::row(first, generation));
             let (prefix, first) = bounds.ok_or_else(|| RowsError("a scan needs a slot".to_owned()))?;
             let mut options = ReadOptions::default();
+            // Files without the stem are not searched. Most scans are for a queue that is empty.
+            options.set_prefix_same_as_start(key::stem(&prefix).is_some());
             if let Some(end) = key::successor(&prefix) {
                 options.set_iterate_upper_bound(end);
             }
