@@ -1,8 +1,9 @@
-//! The work between a leader's death and the first message does not depend on the idle sessions.
+//! The work between a leader's death and the first message does not depend on the idle sessions, nor does that of a split's pause.
 
 use crate::mqtt::message;
 use crate::world::World;
-use heronry_broker::testkit::{Act, Fault, Topology, Work};
+use heronry_broker::split::Phase;
+use heronry_broker::testkit::{Act, Fault, STEP_WORK_MAX, Topology, Work};
 use heronry_mqtt::Packet;
 use heronry_xmpp::jid::Jid;
 
@@ -67,4 +68,25 @@ fn a_hundred_thousand_idle_sessions_cost_a_failover_no_more_than_a_thousand() {
         is_alike,
         "rows, messages and steps of connections: {many:?} against {few:?}"
     );
+}
+
+/// The steps of the world for which devices wait until the only shard is sealed.
+fn steps_of_drain_beside(idle: usize) -> usize {
+    let mut world = World::of_shards(Topology::Apart, 1, Vec::new(), 1);
+    world.drain();
+    (0..idle).for_each(|n| world.add_idle_device(&format!("x{n}")));
+    world.calm();
+    world.split_until(2, Phase::Ready);
+    let before = world.steps();
+    world.split_until(2, Phase::Sealed);
+    let steps = world.steps() - before;
+    world.split(2);
+    assert_eq!(world.idle_sockets(), idle);
+    steps
+}
+
+#[test]
+fn idle_sessions_do_not_prolong_the_drain_of_a_split() {
+    let [few, many] = [1500, 3 * STEP_WORK_MAX].map(steps_of_drain_beside);
+    assert!(2 * many <= 3 * few, "{many} steps against {few}");
 }

@@ -19,7 +19,7 @@ pub struct SessionIndex(u32);
 /// A slab of sessions: an idle one costs its record, its addresses and two hash table entries.
 #[derive(Debug, Default)]
 pub struct Sessions {
-    slab: Vec<Option<Box<Session>>>,
+    slab: Vec<Place>,
     free: Vec<SessionIndex>,
     /// The hash tables hold no keys: those are in the records.
     by_id: HashTable<Entry>,
@@ -41,6 +41,14 @@ pub struct Sessions {
     /// The sessions that have been looked up in this step, if the test kit checks it.
     #[cfg(feature = "testkit")]
     pub(in crate::engine) touched: Option<Box<crate::engine::probes::Touched>>,
+}
+
+/// A place in the slab.
+#[derive(Debug, Default)]
+struct Place {
+    session: Option<Box<Session>>,
+    /// The session may have changed since [`Sessions::take_changed`]. The flag is not in the record, so that a search reads none.
+    is_changed: bool,
 }
 
 /// The period of the expiry check of remembered deliveries.
@@ -90,7 +98,7 @@ impl Sessions {
             let bits = (0..u64::BITS).filter(move |bit| (word >> bit) & 1 == 1);
             bits.map(move |bit| SessionIndex(at * u64::BITS + bit))
         });
-        indexes.filter_map(|index| Some((index, self.slab.get(index.0 as usize)?.as_deref()?)))
+        indexes.filter_map(|index| Some((index, self.slab.get(index.0 as usize)?.session.as_deref()?)))
     }
 
     /// Notes whether a session has deliveries in flight.
@@ -111,7 +119,13 @@ impl Sessions {
     pub fn numbered_if_awake(&self, numbers: Range<u32>) -> impl Iterator<Item = &Session> {
         let end = (numbers.end as usize).min(self.slab.len());
         let slab = self.slab.get(numbers.start as usize..end);
-        slab.into_iter().flatten().filter_map(Option::as_deref)
+        slab.into_iter().flatten().filter_map(|place| place.session.as_deref())
+    }
+
+    /// The index with this number, and whether its session may have changed since the last call.
+    pub(crate) fn take_changed(&mut self, number: u32) -> Option<(SessionIndex, bool)> {
+        let place = self.slab.get_mut(number as usize)?;
+        Some((SessionIndex(number), std::mem::take(&mut place.is_changed)))
     }
 
     /// Whether there may be sessions with this number or a greater one.
@@ -125,7 +139,7 @@ impl Sessions {
         if let Some(touched) = &self.touched {
             touched.note(index);
         }
-        self.slab.get(index.0 as usize)?.as_deref()
+        self.slab.get(index.0 as usize)?.session.as_deref()
     }
 
     pub(crate) fn get_mut(&mut self, index: SessionIndex) -> Option<&mut Session> {
@@ -133,7 +147,9 @@ impl Sessions {
         if let Some(touched) = &self.touched {
             touched.note(index);
         }
-        self.slab.get_mut(index.0 as usize)?.as_deref_mut()
+        let place = self.slab.get_mut(index.0 as usize)?;
+        place.is_changed = true;
+        place.session.as_deref_mut()
     }
 
     /// The drain of a session, if it has one.
@@ -263,11 +279,11 @@ impl Sessions {
         let (id, full, is_busy) = (session.id, session.full.clone(), session.outbound.bytes() > 0);
         self.tally.count_session(full.as_str(), true, 1);
         let index = self.free.pop().unwrap_or_else(|| {
-            self.slab.push(None);
+            self.slab.push(Place::default());
             SessionIndex(u32::try_from(self.slab.len() - 1).expect("a process cannot hold 2^32 sessions"))
         });
         if let Some(free) = self.slab.get_mut(index.0 as usize) {
-            *free = Some(Box::new(session));
+            (free.session, free.is_changed) = (Some(Box::new(session)), true);
         }
         self.busy.resize(self.slab.len().div_ceil(u64::BITS as usize), 0);
         self.set_busy(index, is_busy);
@@ -291,7 +307,7 @@ impl Sessions {
             .iter()
             .filter(|other| **other != index);
         self.set_account(full.bare_str(), others.copied().collect());
-        let session = *self.slab.get_mut(index.0 as usize)?.take()?;
+        let session = *self.slab.get_mut(index.0 as usize)?.session.take()?;
         self.free.push(index);
         self.entry(session.id, index).remove(&mut self.by_id);
         let was_detached = session
@@ -316,7 +332,7 @@ impl Sessions {
     }
 
     fn count_as(&mut self, index: SessionIndex, is_connected: bool) {
-        if let Some(Some(session)) = self.slab.get(index.0 as usize) {
+        if let Some(session) = self.slab.get(index.0 as usize).and_then(|place| place.session.as_ref()) {
             self.tally.count_session(session.full.as_str(), !is_connected, -1);
             self.tally.count_session(session.full.as_str(), is_connected, 1);
         }

@@ -1,7 +1,8 @@
 //! The connected sessions that go to new shards. Those inherit no memory, and an edge may die before it attaches.
 //!
 //! So passes [save](Engine::save_session) each resumable one that has changed since it was last saved. They begin while the
-//! shard still serves, which leaves only the busy sessions to the drain. The seal waits for a pass that finds none.
+//! shard still serves, which leaves only the busy sessions to the drain. The seal waits for a pass that finds none. Only the
+//! first pass reads the records of idle sessions.
 
 use std::hash::BuildHasher;
 
@@ -11,6 +12,9 @@ use heronry_xmpp::jid;
 
 /// Sessions that one slice saves, and the bytes of their rows.
 const SLICE: (usize, usize) = (512, 512 << 10);
+
+/// Sessions whose records one slice reads.
+const READ_MAX: usize = 1024;
 
 /// The passes of one round, for one number of shards.
 #[derive(Debug, Default)]
@@ -74,20 +78,29 @@ impl Engine {
             return true;
         }
         let mut passes = std::mem::take(&mut self.split.passes);
-        let (first, mut saved, mut bytes) = (passes.next, 0, 0);
-        while saved < SLICE.0 && bytes < SLICE.1 && self.sessions.is_beyond(passes.next) {
-            let number = passes.next;
+        let (first, mut read, mut saved, mut bytes) = (passes.next, 0, 0, 0);
+        while (read < READ_MAX && saved < SLICE.0 && bytes < SLICE.1)
+            && let Some((index, is_changed)) = self.sessions.take_changed(passes.next)
+        {
+            let number = passes.next as usize;
             passes.next += 1;
-            passes.digests.resize(passes.digests.len().max(passes.next as usize), 0);
-            let session = self.sessions.numbered_if_awake(number..passes.next).next();
-            let Some(session) = session.filter(|it| it.is_resumable() && it.is_attached()) else {
+            if passes.digests.len() <= number {
+                passes.digests.push(0);
+            } else if !is_changed {
+                continue;
+            }
+            read += 1;
+            let Some(session) = self
+                .sessions
+                .get(index)
+                .filter(|it| it.is_resumable() && it.is_attached())
+            else {
                 continue;
             };
             let digest = passes.digest(session);
             let stays = |it: &super::Successors| it.map.shard_of(jid::slot(session.full.bare_str())) == self.id;
-            if std::mem::replace(&mut passes.digests[number as usize], digest) != digest
+            if std::mem::replace(&mut passes.digests[number], digest) != digest
                 && !self.split.successors.as_deref().is_some_and(stays)
-                && let Some(index) = self.sessions.find(session.id)
             {
                 (saved, bytes) = (saved + 1, bytes + self.save_session(index, io));
                 passes.batch = self.pipeline.waits_for(None);
@@ -97,7 +110,8 @@ impl Engine {
         if !self.sessions.is_beyond(passes.next) {
             passes.end();
         }
+        let is_partial = first > 0 || passes.next > 0;
         self.split.passes = passes;
-        first > 0 || saved > 0
+        is_partial || saved > 0
     }
 }
