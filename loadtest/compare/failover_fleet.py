@@ -16,8 +16,10 @@ from servers import keep_nothing
 CORES = 3
 # An edge has other files open than its devices' sockets.
 PER_EDGE = 18_000
-# The pairs of each protocol that talk meanwhile, their messages a second, and the seconds before an event and after its beginning.
-PROBES, PROBE_RATE, BEFORE, AFTER_KILL, AFTER_PLANNED = 100, 200, 2, 8, 40
+# The pairs of each protocol that talk meanwhile, their messages a second, and the seconds before an event and after its end.
+PROBES, PROBE_RATE, BEFORE, AFTER_KILL, AFTER_PLANNED = 100, 200, 2, 8, 20
+# The seconds that an event may take. The copies for a split or a new core grow with the devices.
+EVENT_SECONDS = 1800
 # Edges whose devices log in at the same time.
 LOGINS_AT_ONCE = 2
 
@@ -54,15 +56,18 @@ class Fleet:
         return scenario
 
     def wait_during(self, event: Callable[[], object], seconds: float) -> float:
-        """The longest that a message has waited, in seconds. Raises an error if one is lost or any socket closes."""
-        with runs.Run(self.launcher, self.cluster.directory / "probes", self.probes(BEFORE + seconds)) as run:
+        """The longest that a message has waited until so long after the event, in seconds. Raises an error if one is lost or any socket closes."""
+        with runs.Run(self.launcher, self.cluster.directory / "probes", self.probes(EVENT_SECONDS)) as run:
             run.wait("hold")
             run.release()
             run.wait("measure")
             time.sleep(BEFORE)
             event()
+            time.sleep(seconds)
             if run.has_reached("drain"):
-                raise RuntimeError(f"the event has outlasted the measurement of {seconds} s")
+                raise RuntimeError(f"the event has outlasted the measurement of {EVENT_SECONDS} s")
+            # That ends the measured phase.
+            run.process.terminate()
             wait = float(run.outcome()["totals"]["delivery"]["max_us"] / 1e6)
         if missing := self.devices - sum(part.latest()["connected"] for part in self.parts) + sum(part.counts["disconnects"] for part in self.parts):
             raise RuntimeError(f"{command.number(missing)} idle devices have lost their sockets")
