@@ -11,7 +11,7 @@ the stream is compared with what the devices were acknowledged. The idle CPU of 
 sessions exchanges a message, items are published at every edge, and half of all connections are reset at once and resumed.
 1 % of those have an unconfirmed message, and 10 % are sent one while they are away; each must arrive once and in order.
 
-Nothing is pinned, and cores get a processor before the others, except for their compactions. Memory per session is the growth since
+Nothing is pinned, and cores get a processor before the others, except for their flushes and compactions. Memory per session is the growth since
 before the first one, so with few sessions it is mostly the store's buffers. Edges have one thread and no load is shed (SHARED_MACHINE
 in testbed.py). Time-outs are as shipped, and longer with --cut.
 

@@ -38,7 +38,8 @@ WITH_US = ["setpriv", "--pdeathsig", "KILL"]
 LAUNCHER = ["chrt", "--batch", "0", *WITH_US]
 # A core that waits a second for a processor loses its leases, which would not happen on a machine of its own.
 NICENESS, NICENESS_MAX = 5, 15
-COMPACTION_THREADS = "rocksdb:low"
+# Those for flushes and for compactions.
+BACKGROUND_THREADS = "rocksdb:"
 BEHIND_CORES = [*LAUNCHER, "nice", "-n", str(NICENESS)]
 START_SECONDS, PROGRESS_SECONDS, POLL_SECONDS = 300, 10, 0.25
 EDGES_STARTED_AT_ONCE = 4
@@ -210,9 +211,9 @@ class Testbed:
 
     def favour_cores(self) -> None:
         """Lowers the priority of edges and generators by their number. A hundred that are busy at once would leave a core 5 % of a processor.
-        The cores' compactions are not favoured: no device waits for them, and they would starve the edges."""
+        The cores' flushes and compactions are not favoured: no device waits for them, and they would starve the edges."""
         niceness = os.getpriority(os.PRIO_PROCESS, 0) + min(NICENESS + len(self.edges) // 5, NICENESS_MAX)
-        for owners, name in ([*self.edges, *self.runs], ""), (self.cores, COMPACTION_THREADS):
+        for owners, name in ([*self.edges, *self.runs], ""), (self.cores, BACKGROUND_THREADS):
             for thread in (it for process in self.processes(owners) for it in Path(f"/proc/{process.pid}/task").iterdir()):
                 with suppress(ProcessLookupError, FileNotFoundError):
                     if (thread / "comm").read_text().startswith(name):
