@@ -116,10 +116,6 @@ impl Model<'_> {
                 "a record counts as a stored publish of --item-bytes (make million)",
             ),
             (
-                measured.stream.is_none(),
-                "the time of a failover does not bound the sessions of a shard (make million)",
-            ),
-            (
                 measured.idle.is_none(),
                 "links between nodes count as free (make million)",
             ),

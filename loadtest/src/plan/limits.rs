@@ -10,10 +10,6 @@ const SHARDS: (f64, f64) = (16.0, 1024.0);
 const MEMBERS_MAX: f64 = 4096.0;
 /// The default of `limits.pubsub.nodes_per_shard_max`.
 const TOPICS_PER_SHARD_MAX: f64 = 1e6;
-/// The default of `limits.edge.orphan_timeout`: a device that waits longer for its shard loses its socket.
-const ORPHAN_SECONDS: f64 = 30.0;
-/// The part of a failover that does not grow with the sessions: the lease of the dead leader.
-const LEASE_SECONDS: f64 = 1.0;
 /// Each node sends its usage to the leader of the first shard and gets the totals, twice a second.
 const USAGE_MESSAGES_PER_SECOND: f64 = 4.0;
 
@@ -67,12 +63,8 @@ pub(super) fn limits(model: &Model<'_>, cores: f64, edges: f64) -> Vec<Limit> {
 }
 
 /// What needs shards, what happens when there can be no more of them, and how many it needs.
-fn shard_needs(model: &Model<'_>, cores: f64) -> [(&'static str, &'static str, f64); 3] {
+fn shard_needs(model: &Model<'_>, cores: f64) -> [(&'static str, &'static str, f64); 2] {
     let topics = if model.keeps_items() { model.devices() } else { 0.0 };
-    let stream = model.measured.stream.as_ref();
-    let attach_seconds = stream.map_or(0.0, |stream| {
-        model.devices() * (stream.stall_seconds - LEASE_SECONDS).max(0.0) / stream.sessions_per_shard
-    });
     [
         // A shard is evaluated by one thread at a time, so every processor of the cores needs one.
         (
@@ -84,11 +76,6 @@ fn shard_needs(model: &Model<'_>, cores: f64) -> [(&'static str, &'static str, f
             "topics",
             "1024 shards near limits.pubsub.nodes_per_shard_max",
             topics / (TOPICS_PER_SHARD_MAX * model.utilization()),
-        ),
-        (
-            "failovers",
-            "a failover in one of 1024 shards nears limits.edge.orphan_timeout",
-            attach_seconds / (ORPHAN_SECONDS * model.utilization()),
         ),
     ]
 }

@@ -70,17 +70,24 @@ fn a_stream_fills_disks_by_its_retention() {
 
 #[test]
 fn the_limit_that_is_reached_first_comes_first() {
-    // A shard attaches 10 000 sessions a second and may take 15 s, so 1 024 shards hold 154 million.
-    let plan = plan_by("plan-all.json", "--devices 100000000");
+    // A shard may use half of its million topics, so 1 024 shards hold 512 million.
+    let plan = |devices: u32| plan_by("plan-all.json", &format!("--devices {devices} --publish-every 1day"));
+    let large = plan(300_000_000);
     assert_eq!(
-        (&plan["shards"], &plan["shards_for"]),
-        (&1024.into(), &"failovers".into())
+        (&large["shards"], &large["shards_for"]),
+        (&1024.into(), &"topics".into())
     );
-    let first = &plan["limits"][0];
-    assert!(first["what"].to_string().contains("orphan_timeout"), "{plan}");
-    assert_eq!(first["devices"].as_f64().map(f64::round), Some(153_600_000.0));
+    let first = &large["limits"][0];
+    assert!(first["what"].to_string().contains("nodes_per_shard_max"), "{large}");
+    assert_eq!(first["devices"].as_f64().map(f64::round), Some(512_000_000.0));
     // No cluster can be founded with more shards, or split into more.
-    assert_eq!(plan_by("plan-all.json", "--devices 500000000")["shards"], 1024);
+    assert_eq!(plan(900_000_000)["shards"], 1024);
+}
+
+#[test]
+fn idle_devices_need_no_shards_for_their_failovers() {
+    let plan = plan_by("plan-all.json", "--devices 100000000");
+    assert_eq!(plan["shards_for"], "processors", "{plan}");
 }
 
 #[test]
