@@ -348,7 +348,7 @@ pub struct Limits {
     /// shard's queue of writes has been slower for `commit_delay_grace`, it admits only so many publishes and messages that they wait about
     /// this long in all queues together. The others get `resource-constraint` of type `wait`, unless their sender has no other
     /// stanza open, or some shard is slower than a third of `forward_timeout`. `0s`: they all wait. While commits
-    /// take longer than this, the shard also slows its background work, such as ending the connections of a dead edge.
+    /// take longer than this (25 ms with `0s`), the shard also slows its background work, such as ending the connections of a dead edge.
     #[serde(with = "units::Time")]
     pub commit_delay_target: Duration,
     /// How long commits may be slower than `commit_delay_target` before anything is refused. A shorter burst only waits. Lower it if

@@ -181,8 +181,8 @@ pub struct Engine {
     sweeps: VecDeque<lifecycle::sweeps::Sweep>,
     /// The sessions whose queues are read again after a replay, until their slice.
     backlogs: VecDeque<SessionId>,
-    /// Whether the driver has been asked for a slice of recovery.
-    is_recovering: bool,
+    /// When the driver was asked for the slice of recovery that is still to come.
+    recovery_asked_at: Option<std::time::Duration>,
     /// The counters of ended sessions.
     gone: Gone,
     /// Answers that wait until pubsub nodes have applied a roster change.
@@ -273,7 +273,7 @@ impl Engine {
             endings: Endings::default(),
             sweeps: VecDeque::new(),
             backlogs: VecDeque::new(),
-            is_recovering: false,
+            recovery_asked_at: None,
             gone: Gone::default(),
             revocations: Revocations::default(),
             sharing: shared::owners::Sharing::default(),

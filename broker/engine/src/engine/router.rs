@@ -551,7 +551,7 @@ impl<H: Hooks> Router<'_, H> {
         self.engine.sweeps.clear();
         self.engine.returning.clear();
         self.engine.backlogs.clear();
-        self.engine.is_recovering = false;
+        self.engine.recovery_asked_at = None;
         self.engine.gone = Gone::default();
         self.engine.takeover = None;
         self.engine.edges = super::terms::attach::Edges::default();

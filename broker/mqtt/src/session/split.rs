@@ -66,7 +66,7 @@ impl MqttService<'_> {
     pub(crate) fn announce_routes(&mut self, io: &mut Io<'_>) {
         let mut announced = 0;
         // Without the counts of patterns, each filter would get a route of its own.
-        while announced < TICK_EFFECTS
+        while announced < self.engine.paced(TICK_EFFECTS)
             && self.mqtt.sessions.routing.uncounted_from().is_none()
             && let Some(from) = self.mqtt.sessions.splits.unannounced.clone()
         {

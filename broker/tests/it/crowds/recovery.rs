@@ -2,6 +2,7 @@
 
 use heronry_broker::link::mqtt::peer::PeerBody;
 use heronry_broker::link::{Attachment, Delivery, Forward, Origin, Term, UnderWay};
+use heronry_broker::split;
 
 use super::*;
 
@@ -64,6 +65,46 @@ fn the_connections_of_a_dead_edge_end_in_smaller_slices_while_commits_are_late()
     assert!(in_time_again >= 4 * late, "{in_time_again} against {late}");
     crowd.run();
     assert_eq!(crowd.counts(), (0, CROWD));
+}
+
+#[test]
+fn the_copies_for_a_split_are_made_in_smaller_slices_while_commits_are_late() {
+    let mut crowd = Crowd::new(false).with_clients();
+    crowd.administer(Administer::Split(split::Step {
+        action: split::Action::Prepare,
+        shards: 2,
+        attempt: 1,
+    }));
+    let writes_of = |output: &Output| match output {
+        Output::Propose { batch, .. } => batch.writes.len(),
+        _ => 0,
+    };
+    let [late, in_time] = [200, 5].map(|commit_millis| {
+        for _ in 0..4 {
+            crowd.elapsed += Duration::from_millis(commit_millis);
+            crowd.round();
+        }
+        crowd.pending.iter().map(writes_of).sum::<usize>()
+    });
+    assert!(late > 1 && late <= in_time / 4, "{late} against {in_time}");
+}
+
+#[test]
+fn a_slice_of_a_takeover_is_smaller_if_it_has_waited_long_for_its_turn() {
+    let [in_time, late] = [0, 200].map(|waited_millis| {
+        let mut crowd = Crowd::new(false).with_devices();
+        crowd.shard = Shard::new(ShardId(0), Arc::clone(probe::config(&crowd.shard)));
+        crowd.step(|shard, io| shard.lead(2, io).unwrap());
+        crowd.run();
+        crowd.step(|shard, io| shard.edge_died(EDGE, io));
+        crowd.run();
+        // The first tick begins the pass, and each doubles its slices.
+        (0..6).for_each(|_| crowd.step(Shard::tick));
+        (crowd.rows_read, crowd.elapsed) = (0, crowd.elapsed + Duration::from_millis(waited_millis));
+        crowd.step(|shard, io| shard.recover(io).unwrap());
+        crowd.rows_read
+    });
+    assert!(late > 0 && late <= in_time / 4, "{late} against {in_time}");
 }
 
 #[test]

@@ -72,7 +72,7 @@ impl Engine {
             None if self.takeover.is_some() => return,
             None => return self.end_pass(io),
         };
-        let slice = self.overload.pace.slice(self.config.recovery_slice);
+        let slice = self.paced(self.config.recovery_slice);
         let (end, mut bytes) = (number.saturating_add(slice as u32), 0);
         while number < end && bytes < SLICE_BYTES && self.sessions.is_beyond(number) {
             let id = self

@@ -208,7 +208,7 @@ impl<H: Hooks> Router<'_, H> {
             }
             self.perform_ready(&mut counted);
             self.engine.endings.work += 1 + rows.read() + work_of(&io.out[outputs..]);
-            self.engine.endings.is_full = self.engine.endings.work >= self.engine.overload.pace.slice(SLICE);
+            self.engine.endings.is_full = self.engine.endings.work >= self.engine.paced(SLICE);
             self.engine.endings.batch = self.engine.pipeline.waits_for(None);
         }
         if self.engine.endings.is_full() {

@@ -114,7 +114,7 @@ impl<H: Hooks> Router<'_, H> {
             let may_end_clients = sweep.losses.iter().any(|loss| loss.may_end_clients(&index));
             sweep.next_client.take_if(|_| !may_end_clients);
         }
-        let slice = self.engine.overload.pace.slice(self.engine.config.recovery_slice);
+        let slice = self.engine.paced(self.engine.config.recovery_slice);
         if let Some(from) = sweep.next_client.take() {
             sweep.next_client = self.clients().sweep(&sweep, &from, slice, io);
         }

@@ -1,9 +1,14 @@
 //! The pace of work that no device waits for (`docs/decisions/0057-large-jobs.md`).
 //!
 //! Such a job has one slice in flight, but all shards of a node have such jobs at once, and each commit of a device waits behind
-//! their slices. So the slices shrink while commits are late.
+//! their slices. So the slices shrink while commits are late, or the turns of the slices themselves.
 
 use std::time::Duration;
+
+use crate::engine::Engine;
+
+/// The wait from which slices shrink if no load is shed, so that `commit_delay_target` is zero.
+const TARGET: Duration = Duration::from_millis(25);
 
 /// The most by which a slice is divided.
 const DIVISOR_MAX: u32 = 16;
@@ -19,15 +24,21 @@ impl Pace {
     }
 
     /// The present size of a slice that is `full` in a shard whose commits are in time.
-    pub(in crate::engine) fn slice(self, full: usize) -> usize {
+    fn slice(self, full: usize) -> usize {
         full.div_ceil(self.0.max(1) as usize)
     }
 
-    /// A commit has taken so long. Twice the target leaves a quarter of a slice. With a target of zero no commit is late.
+    /// A commit has taken so long.
     pub(super) fn follow(&mut self, took: Duration, target: Duration) {
         self.recover();
-        if took > target && !target.is_zero() {
-            let divisor = took.div_duration_f32(target).powi(2) as u32;
+        self.slow_down(took, target);
+    }
+
+    /// A commit or a slice has waited so long. Twice the target leaves a quarter of a slice.
+    pub(in crate::engine) fn slow_down(&mut self, waited: Duration, target: Duration) {
+        let target = if target.is_zero() { TARGET } else { target };
+        if waited > target {
+            let divisor = waited.div_duration_f32(target).powi(2) as u32;
             self.0 = self.0.max(divisor.min(DIVISOR_MAX));
         }
     }
@@ -35,6 +46,14 @@ impl Pace {
     /// Doubles the slices.
     pub(super) fn recover(&mut self) {
         self.0 /= 2;
+    }
+}
+
+impl Engine {
+    /// The present size of a slice of background work, which is `full` while the shard keeps up.
+    #[inline]
+    pub fn paced(&self, full: usize) -> usize {
+        self.overload.pace.slice(full)
     }
 }
 
@@ -104,10 +123,21 @@ mod tests {
     }
 
     #[test]
-    fn no_slice_is_empty_and_a_target_of_zero_shrinks_none() {
+    fn no_slice_is_empty_and_slices_shrink_also_where_no_load_is_shed() {
         assert_eq!(Pace::slowest().slice(1), 1);
         let mut pace = Pace::default();
-        pace.follow(60_000 * MS, Duration::ZERO);
-        assert_eq!(pace.slice(512), 512);
+        pace.follow(51 * MS, Duration::ZERO);
+        assert_eq!(pace.slice(512), 128);
+    }
+
+    #[test]
+    fn a_turn_in_time_does_not_undo_what_late_commits_have_shrunk() {
+        let mut pace = Pace::default();
+        pace.follow(51 * MS, 25 * MS);
+        let slices = [1, 101].map(|waited| {
+            pace.slow_down(waited * MS, 25 * MS);
+            pace.slice(512)
+        });
+        assert_eq!(slices, [128, 32]);
     }
 }

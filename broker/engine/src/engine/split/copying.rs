@@ -14,7 +14,7 @@ use heronry_rows::{Key, Rows, RowsError, Value, Write};
 /// Bytes of copies in one batch, unless a single one is larger.
 pub(super) const BATCH_BYTES: usize = 64 << 10;
 
-/// Rows read and copies made, and the bytes of both, after which a slice ends.
+/// Rows read and copies made, and the bytes of both, after which a slice ends at full [pace](Engine::paced).
 const SLICE: (usize, usize) = (2048, 512 << 10);
 
 /// Rows that are read at once.
@@ -95,7 +95,8 @@ impl Successors {
     }
 
     /// The copies of the rows from `cursor` on, and the cursor of the next slice if there is one.
-    fn slice(&self, config: &Config, rows: &dyn Rows, cursor: &Key) -> Result<(Vec<Write>, Option<Key>), RowsError> {
+    fn slice(&self, engine: &Engine, rows: &dyn Rows, cursor: &Key) -> Result<(Vec<Write>, Option<Key>), RowsError> {
+        let (config, most) = (&*engine.config, (engine.paced(SLICE.0), engine.paced(SLICE.1)));
         let (mut copies, mut read, mut bytes) = (Vec::new(), 0, 0);
         let first = cursor.get(2).copied().unwrap_or_default();
         let tables = (first..=u8::MAX).filter_map(Table::of_number);
@@ -106,7 +107,7 @@ impl Successors {
                 let page = rows.scan(&prefix, &start.max(prefix.clone()), PAGE_ROWS)?;
                 from = page.get(PAGE_ROWS - 1).map(|(last, _)| crate::actors::successor(last));
                 for (key, value) in page {
-                    if read + copies.len() >= SLICE.0 || bytes >= SLICE.1 {
+                    if read + copies.len() >= most.0 || bytes >= most.1 {
                         return Ok((copies, Some(key)));
                     }
                     let before = copies.len();
@@ -171,7 +172,7 @@ impl Engine {
         if !self.pipeline.is_committed(split.slice) {
             return;
         }
-        match successors.slice(&self.config, &self.overlay.over(io.rows), cursor) {
+        match successors.slice(self, &self.overlay.over(io.rows), cursor) {
             Ok((copies, cursor)) => {
                 self.propose_in_parts(copies, io);
                 self.split.row.cursor = cursor;

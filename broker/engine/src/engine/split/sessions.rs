@@ -78,8 +78,17 @@ impl Engine {
             return true;
         }
         let mut passes = std::mem::take(&mut self.split.passes);
+        // Devices wait for a drain, so its slices are never smaller.
+        let paced = |full| {
+            if self.split.is_draining() {
+                full
+            } else {
+                self.paced(full)
+            }
+        };
+        let most = (paced(SLICE.0), paced(SLICE.1));
         let (first, mut read, mut saved, mut bytes) = (passes.next, 0, 0, 0);
-        while (read < READ_MAX && saved < SLICE.0 && bytes < SLICE.1)
+        while (read < READ_MAX && saved < most.0 && bytes < most.1)
             && let Some((index, is_changed)) = self.sessions.take_changed(passes.next)
         {
             let number = passes.next as usize;

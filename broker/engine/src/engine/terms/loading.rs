@@ -46,7 +46,7 @@ impl<H: Hooks> Router<'_, H> {
         (self.engine.term, self.engine.role) = (term, Role::Loading);
         self.engine.patience.said_at = io.elapsed;
         // A slice that was asked for as a follower may wait long for its turn.
-        self.engine.is_recovering = false;
+        self.engine.recovery_asked_at = None;
         self.load(io)?;
         if self.engine.is_loading() {
             // On a full core the next ticks come late.

@@ -9,7 +9,8 @@ use heronry_rows::RowsError;
 impl Engine {
     /// Asks the driver for another slice.
     pub fn recover_later(&mut self, io: &mut Io<'_>) {
-        if !std::mem::replace(&mut self.is_recovering, true) {
+        if self.recovery_asked_at.is_none() {
+            self.recovery_asked_at = Some(io.elapsed);
             io.out.push(Output::Recover);
         }
     }
@@ -18,7 +19,11 @@ impl Engine {
 impl<H: Hooks> Router<'_, H> {
     /// See `Shard::recover`.
     pub fn continue_recovery(&mut self, io: &mut Io<'_>) -> Result<(), RowsError> {
-        self.engine.is_recovering = false;
+        // A shard may commit nothing for seconds, while the slices of all shards fill their threads.
+        if let Some(asked_at) = self.engine.recovery_asked_at.take() {
+            let (waited, limits) = (io.elapsed.saturating_sub(asked_at), &self.engine.config.limits);
+            self.engine.overload.pace.slow_down(waited, limits.commit_delay_target);
+        }
         self.takeover_slice(io);
         if !self.engine.is_leading() {
             return self.load(io);

@@ -80,7 +80,7 @@ impl<H: Hooks> Router<'_, H> {
         }
         if self.engine.is_leading() {
             let before = self.engine.pipeline.waits_for(None);
-            self.in_slice(self.engine.overload.pace.slice(SLICE), io, Self::continue_idle);
+            self.in_slice(self.engine.paced(SLICE), io, Self::continue_idle);
             let after = self.engine.pipeline.waits_for(None);
             if let Some(takeover) = self.engine.takeover.as_mut().filter(|_| after != before) {
                 takeover.batch = after;

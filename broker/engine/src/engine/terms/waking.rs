@@ -371,14 +371,14 @@ impl Engine {
         };
         !self.edges.lazy.xmpp
             || (takeover.has_ticked
-                && takeover.accounts.len() < self.overload.pace.slice(WAITING_MAX)
+                && takeover.accounts.len() < self.paced(WAITING_MAX)
                 && !self.overload.is_in_lull
                 && !self.is_pass_held)
     }
 
     /// Reads the next slice of the pass: the session rows, and the unavailable presence that a former term has left.
     pub(super) fn read_on(&mut self, io: &Io<'_>) {
-        let mut rows = self.overload.pace.slice(self.config.recovery_slice.min(PASS_ROWS));
+        let mut rows = self.paced(self.config.recovery_slice.min(PASS_ROWS));
         let mut slots = PASS_SLOTS;
         while rows > 0 && slots > 0 {
             let Some(takeover) = self.takeover.as_mut().filter(|it| !it.has_read_all()) else {

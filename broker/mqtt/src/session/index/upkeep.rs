@@ -109,7 +109,7 @@ impl MqttService<'_> {
         self.trim_index();
         self.seek_watchers(io);
         if io.elapsed >= self.mqtt.sessions.upkeep.review_at {
-            self.review(REVIEWED, io);
+            self.review(self.engine.paced(REVIEWED), io);
         }
     }
 
