@@ -17,7 +17,7 @@ CORES = 3
 # An edge has other files open than its devices' sockets.
 PER_EDGE = 18_000
 # The pairs of each protocol that talk meanwhile, their messages a second, and the seconds before an event and after its end.
-PROBES, PROBE_RATE, BEFORE, AFTER_KILL, AFTER_PLANNED = 100, 200, 2, 8, 20
+PROBES, PROBE_RATE, BEFORE, AFTER_KILL, AFTER_PLANNED = 100, 200, 2, 8, 40
 # The seconds that an event may take. The copies for a split or a new core grow with the devices.
 EVENT_SECONDS = 1800
 # Edges whose devices log in at the same time.
