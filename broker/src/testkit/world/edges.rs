@@ -187,7 +187,7 @@ impl World {
                     if let Some((remote, (device, _))) = message.remote_mut().zip(socket.peer) {
                         *remote = Some(Box::new(crate::devices::Remote::new(
                             [192, 0, 2, device as u8].into(),
-                            None,
+                            self.certificate.clone(),
                         )));
                     }
                     self.network

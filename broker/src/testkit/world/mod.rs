@@ -115,6 +115,8 @@ pub struct World {
     pub pass_held_for: Duration,
     /// A shard that is never told that an edge has died. It only does not hear one that is dead or stalled.
     pub unaware_of_deaths: Option<usize>,
+    /// The certificate that devices show when they log in.
+    pub certificate: Option<crate::devices::Certificate>,
 }
 
 /// What the shards answer in the world: everything there is, and a counter.
@@ -206,6 +208,7 @@ impl World {
             cut_off: None,
             pass_held_for: Duration::from_millis(seed % 2 * 750),
             unaware_of_deaths: None,
+            certificate: None,
         };
         for shard in 0..shards {
             world.found_shard(shard.into());

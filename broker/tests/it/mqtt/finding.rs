@@ -1,6 +1,6 @@
 //! Finding devices by conditions.
 
-use heronry_broker::devices::{FoundDevice, Search, conditions::Value};
+use heronry_broker::devices::{Certificate, FoundDevice, Search, conditions::Value};
 use heronry_broker::identity::IdentityChange;
 use heronry_broker::levels;
 use heronry_broker::link::ShardId;
@@ -106,6 +106,23 @@ fn an_xmpp_device_keeps_its_address_and_is_offline_since_its_node_died() {
     assert_eq!(
         world.meeting(&["offline_for<961s", "protocol=xmpp"]),
         ["cy", "dan", "eve", "fay"]
+    );
+}
+
+#[test]
+fn all_xmpp_sessions_of_an_account_are_found_by_their_certificate() {
+    let sessions = Vec::from_iter((10..24).map(|id| format!("ann/{id}")));
+    let logins = String::from_iter(sessions.iter().map(|it| format!("{it} connects\n")));
+    let logins = Conversation::read(&logins).unwrap();
+    let mut world = World::stage(Topology::Apart, 1, &logins);
+    world.certificate = Some(Certificate {
+        id: vec![0xab; 16].into(),
+        ..Certificate::default()
+    });
+    conversation::play(&logins, &mut world).unwrap();
+    assert_eq!(
+        world.meeting(&[&format!("certificate.id={}", "ab".repeat(16))]),
+        sessions
     );
 }
 

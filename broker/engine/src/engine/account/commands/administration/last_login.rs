@@ -1,6 +1,6 @@
 //! Last login of an account (§4.9), and its last contact. A device that has had none for a long time may be lost.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message;
 
@@ -13,7 +13,8 @@ use crate::tables::{Table, account_key};
 use heronry_rows::Key;
 use heronry_xmpp::jid::{BareJid, FullJid};
 
-/// Earlier XMPP sessions of an account whose other ends are kept. Full: further ones have no address in a search.
+/// Earlier XMPP sessions without a certificate whose other ends are kept. Full: further ones have no address in a search.
+/// Every end with a certificate is kept, so that a revocation finds it; `sessions_per_account_max` bounds those.
 const EARLIER_MAX: usize = 8;
 
 /// An account's last login. Times are the shard's microseconds. Below feature level 23 it has only the first field.
@@ -86,10 +87,14 @@ impl Engine {
                     .earlier
                     .into_iter()
                     .chain(former.remote.map(|it| (former.resource, *it)));
-                let lasts = |other: &str| {
-                    resource != Some(other) && awake.is_none_or(|it| self.sessions.of_resource(&it, other).is_some())
-                };
-                row.earlier = ends.filter(|(other, _)| lasts(other)).take(EARLIER_MAX).collect();
+                let sessions = awake.map(|it| self.sessions_of_account(&it).map(|session| session.full.resource()));
+                let resources = sessions.map(BTreeSet::from_iter);
+                let lasts =
+                    |other: &str| resource != Some(other) && resources.as_ref().is_none_or(|all| all.contains(other));
+                let (certified, plain): (Vec<_>, Vec<_>) = ends
+                    .filter(|(other, _)| lasts(other))
+                    .partition(|(_, end)| end.certificate.is_some());
+                row.earlier = plain.into_iter().take(EARLIER_MAX).chain(certified).collect();
             }
         }
         transaction.put(key, &row);
