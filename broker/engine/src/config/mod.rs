@@ -36,6 +36,9 @@ use heronry_xmpp::jid;
 use heronry_xmpp::xep::contact_addresses::ContactAddresses;
 use heronry_xmpp::xep::data_policy::DataPolicy;
 
+/// The default of `commit_delay_target`. Background work follows it also where that key is zero.
+pub(crate) const COMMIT_DELAY_TARGET: Duration = Duration::from_millis(25);
+
 /// What is done about two clients that want one resource (RFC 6120 §7.7.2.2).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(inline)]
@@ -462,7 +465,7 @@ impl Default for Limits {
             federation: QueueLimits::default(),
             durables_under_way_max: 256,
             forward_timeout: Duration::from_secs(10),
-            commit_delay_target: Duration::from_millis(25),
+            commit_delay_target: COMMIT_DELAY_TARGET,
             commit_delay_grace: Duration::from_secs(1),
             commit_queue_min: 256,
             attach_timeout: Duration::from_secs(2),

@@ -239,7 +239,7 @@ impl MqttService<'_> {
         }
         let ((own, mut next), mut effects) = (self.own_routes(swept, &from), 0);
         for name in own {
-            if effects >= TICK_EFFECTS {
+            if effects >= self.engine.paced(TICK_EFFECTS) {
                 next = Some(name);
                 break;
             }

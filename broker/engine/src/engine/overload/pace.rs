@@ -5,10 +5,8 @@
 
 use std::time::Duration;
 
+use crate::config::COMMIT_DELAY_TARGET;
 use crate::engine::Engine;
-
-/// The wait from which slices shrink if no load is shed, so that `commit_delay_target` is zero.
-const TARGET: Duration = Duration::from_millis(25);
 
 /// The most by which a slice is divided.
 const DIVISOR_MAX: u32 = 16;
@@ -36,7 +34,7 @@ impl Pace {
 
     /// A commit or a slice has waited so long. Twice the target leaves a quarter of a slice.
     pub(in crate::engine) fn slow_down(&mut self, waited: Duration, target: Duration) {
-        let target = if target.is_zero() { TARGET } else { target };
+        let target = if target.is_zero() { COMMIT_DELAY_TARGET } else { target };
         if waited > target {
             let divisor = waited.div_duration_f32(target).powi(2) as u32;
             self.0 = self.0.max(divisor.min(DIVISOR_MAX));
