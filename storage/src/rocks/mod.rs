@@ -84,6 +84,8 @@ struct Shared {
     path: PathBuf,
     /// Shards for which a snapshot is coming.
     staging: Mutex<BTreeSet<ShardId>>,
+    /// Held by the snapshot whose turn it is to add files to level 0.
+    ingesting: Mutex<()>,
 }
 
 /// RocksDB, and the lock that must outlive it. Fields are dropped in this order.
@@ -116,6 +118,7 @@ impl RocksStore {
             options,
             path: path.to_owned(),
             staging: Mutex::default(),
+            ingesting: Mutex::default(),
         });
         let failed = |error| OpenError::Failed {
             path: path.to_owned(),

@@ -9,7 +9,9 @@ use std::{
     fs::{self, File},
     io::{self, Write as _},
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, PoisonError},
+    thread,
+    time::{Duration, Instant},
 };
 
 use bytes::Bytes;
@@ -17,11 +19,21 @@ use heronry_proto::raft::{SnapshotRow, Staged as State};
 use prost::Message;
 use rocksdb::{IngestExternalFileOptions, SstFileWriter, WriteBatch};
 
-use super::{META, RAFT, ROWS, Run, Shared, error, layout::Layout, lock::io_error, open};
+use super::{LEVEL0_FILES, META, RAFT, ROWS, Run, Shared, error, layout::Layout, lock::io_error, open};
 use crate::{ShardId, SnapshotId, Staged, Staging, StoreError, key, key::Kind, staging::Assembly};
 
 /// Rows become a file when they are this many bytes. They wait in memory.
 const FILE_BYTES: usize = 8 << 20;
+
+/// Files that are ingested at once. They enter level 0, because the store's other files span all slots.
+const FILES_AT_ONCE: usize = 4;
+
+/// An ingestion waits for a compaction while level 0 has so many files. A full level 0 would stop the writes of all shards.
+const LEVEL0_FILES_BUSY: u64 = open::LEVEL0_FILES_PRESSED / 2;
+
+/// How often level 0 is looked at meanwhile, and the longest wait: a busy store still has to get its replicas.
+const LEVEL0_POLL: Duration = Duration::from_millis(20);
+const LEVEL0_WAIT_MAX: Duration = Duration::from_secs(20);
 
 /// A snapshot on its way into a shard.
 pub(super) struct RocksStaging {
@@ -180,19 +192,10 @@ impl RocksStaging {
         let mut batch = WriteBatch::default();
         batch.put_cf(&self.shared.family(META), key::doomed(&Run::whole(self.generation)), []);
         self.shared.write_synced(batch)?;
-        if self.files == 0 {
-            return Ok(());
-        }
-        let mut options = IngestExternalFileOptions::default();
-        options.set_move_files(true);
         let files: Vec<_> = (1..=self.files).map(|file| self.directory.join(name(file))).collect();
-        let rows = self.shared.family(ROWS);
-        let ingested = self
-            .shared
-            .db
-            .rocks
-            .ingest_external_file_cf_opts(&rows, &options, files);
-        ingested.map_err(error)
+        files
+            .chunks(FILES_AT_ONCE)
+            .try_for_each(|files| self.shared.ingest(files))
     }
 
     /// The generation becomes the shard's.
@@ -205,6 +208,23 @@ impl RocksStaging {
         batch.put_cf(&raft, key::raft(self.shard, Kind::Applied), applied);
         batch.delete_cf(&meta, key::doomed(&Run::whole(self.generation)));
         shared.replace_rows(self.shard, layout, batch)
+    }
+}
+
+impl Shared {
+    /// Moves files of rows into the store, once level 0 has room for them.
+    fn ingest(&self, files: &[PathBuf]) -> Result<(), StoreError> {
+        let _turn = self.ingesting.lock().unwrap_or_else(PoisonError::into_inner);
+        let deadline = Instant::now() + LEVEL0_WAIT_MAX;
+        while self.family_number(ROWS, LEVEL0_FILES) >= LEVEL0_FILES_BUSY && Instant::now() < deadline {
+            self.alive()?;
+            thread::sleep(LEVEL0_POLL);
+        }
+        let mut options = IngestExternalFileOptions::default();
+        options.set_move_files(true);
+        let (rocks, rows) = (&self.db.rocks, self.family(ROWS));
+        let ingested = rocks.ingest_external_file_cf_opts(&rows, &options, files.to_vec());
+        ingested.map_err(error)
     }
 }
 
@@ -335,6 +355,46 @@ mod tests {
         drop(staging);
         let _ = fs::rename(&aside, &directory);
         drop(store);
+    }
+
+    #[test]
+    fn a_snapshot_of_many_files_waits_for_compactions_and_other_shards_do_not() {
+        const FILES: usize = 40;
+        let directory = tempfile::tempdir().unwrap();
+        let store = RocksStore::open(directory.path(), Options::default()).unwrap();
+        let large = Vec::from_iter((0..FILES).map(|row| put(&format!("{row:02}"), &"x".repeat(300 << 10))));
+        store.apply(ShardId(4), &large, "new".into()).unwrap();
+        // A file of the last level spans the snapshot's slot, as in a store that has served other shards.
+        let around = Batch {
+            at: Timestamp(1),
+            writes: Vec::from([0, 9].map(|slot| Write::Put(vec![0, slot, 1].into(), "row".into()))),
+        };
+        store.apply(ShardId(5), &[around], "other".into()).unwrap();
+        let (shared, all) = (&store.shared, None::<&[u8]>);
+        shared.db.rocks.compact_range_cf(&shared.family(ROWS), all, all);
+        let hold_compactions = |is_held| {
+            let option = [("disable_auto_compactions", is_held)];
+            shared.db.rocks.set_options_cf(&shared.family(ROWS), &option).unwrap();
+        };
+        hold_compactions("true");
+
+        let mut staging = RocksStaging::begin(Arc::clone(shared), SHARD, None).unwrap();
+        for chunk in store.view(ShardId(4)).unwrap().chunks(&Staged::default()) {
+            staging.take(chunk.unwrap()).unwrap();
+            staging.write().unwrap();
+        }
+        assert!(u64::from(staging.files) > open::LEVEL0_FILES_PRESSED);
+        let installing = thread::spawn(move || Box::new(staging).install());
+        while shared.family_number(ROWS, LEVEL0_FILES) < LEVEL0_FILES_BUSY {
+            assert!(!installing.is_finished(), "the files have not entered level 0");
+            thread::sleep(LEVEL0_POLL);
+        }
+        thread::sleep(5 * LEVEL0_POLL);
+        assert!(!shared.would_delay());
+
+        hold_compactions("false");
+        assert_eq!(installing.join().unwrap(), Ok("new".into()));
+        assert_eq!(rows(&store).len(), FILES);
     }
 
     #[test]
