@@ -33,6 +33,7 @@ impl Scrub {
             None if shared.number("rocksdb.num-snapshots") > 0 => {
                 return not_now("a backup or a snapshot is being read");
             }
+            None if !shared.remove_incoming()? => return not_now("a snapshot is being received"),
             None => self.begin(shared)?,
             Some(old) => match self.ranges.pop() {
                 Some((family, [first, last])) => {
@@ -103,12 +104,35 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::{Batch, Done, Key, Options, Record, RocksStore, Rows, ShardId, Store, Timestamp, Write};
+    use crate::{
+        Batch, Done, Key, Options, Record, RocksStore, Rows, ShardId, SnapshotId, Staged, Store, Timestamp, Write,
+    };
 
     fn wait(begin: impl FnOnce(Done)) -> Result<(), StoreError> {
         let (done, result) = mpsc::channel();
         begin(Box::new(move |it| done.send(it).unwrap()));
         result.recv().unwrap()
+    }
+
+    #[test]
+    fn a_scrub_waits_for_a_snapshot_that_comes_and_removes_one_that_was_broken_off() {
+        let directory = tempfile::tempdir().unwrap();
+        let store = RocksStore::open(directory.path(), Options::default()).unwrap();
+        let (at, writes) = (Timestamp(1), vec![Write::Put(vec![0, 0, 1].into(), "secret".into())]);
+        store.apply(ShardId(0), &[Batch { at, writes }], "1".into()).unwrap();
+        let stage = || store.stage(ShardId(1), Some(SnapshotId(1))).unwrap();
+        let mut staging = stage();
+        for chunk in store.view(ShardId(0)).unwrap().chunks(&Staged::default()) {
+            staging.take(chunk.unwrap()).unwrap();
+        }
+        let refused = Err(StoreError::Io("a snapshot is being received".to_owned()));
+        assert_eq!(wait(|done| store.scrub(done)), refused);
+
+        drop(staging);
+        assert_eq!(stage().staged().rows, 1);
+        wait(|done| store.scrub(done)).unwrap();
+        assert!(!store.shared.incoming(ShardId(1)).exists());
+        assert_eq!(stage().staged().rows, 0);
     }
 
     #[test]

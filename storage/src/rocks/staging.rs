@@ -226,6 +226,16 @@ impl Shared {
         let ingested = rocks.ingest_external_file_cf_opts(&rows, &options, files.to_vec());
         ingested.map_err(error)
     }
+
+    /// Removes what has come of snapshots that were broken off, which then begin anew. Returns `false` and does nothing while
+    /// a snapshot is coming.
+    pub(super) fn remove_incoming(&self) -> Result<bool, StoreError> {
+        let coming = self.staging();
+        if coming.is_empty() {
+            remove(&self.path.join("incoming")).map_err(|error| io_error(&error))?;
+        }
+        Ok(coming.is_empty())
+    }
 }
 
 impl Staging for RocksStaging {
