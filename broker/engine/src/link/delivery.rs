@@ -99,6 +99,20 @@ impl Origin {
         }
     }
 
+    /// Whether both are frames of one session, and this one was sent first.
+    pub(crate) fn precedes(self, other: Self) -> bool {
+        match (self, other) {
+            (
+                Self::Frame { session, frame },
+                Self::Frame {
+                    session: same,
+                    frame: later,
+                },
+            ) => session == same && frame < later,
+            _ => false,
+        }
+    }
+
     /// The origin of a stanza for many devices. A session may get it both at its bare and at its full JID
     /// (`to_resource`): those are two messages.
     pub fn of_shared(stamp: u64, serial: Option<Serial>, to_resource: bool) -> Self {

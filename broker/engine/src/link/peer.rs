@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::copies::CopyMessage;
-use super::{Attachment, Delivery, Durable, EdgeId, SessionId, Term};
+use super::{Attachment, Delivery, Durable, EdgeId, Origin, SessionId, Term};
 use crate::engine::account::roster::relation::RosterRelation;
 use crate::identity::SessionIdentity;
 use crate::link::mqtt::peer::PeerMessage;
@@ -241,6 +241,12 @@ impl Forward {
     /// The same, from a sender with this identity.
     pub fn by(self, identity: SessionIdentity) -> Self {
         Self { identity, ..self }
+    }
+
+    /// The origin of its stanza's deliveries.
+    pub(crate) fn origin(&self) -> Origin {
+        let Self { session, frame, .. } = *self;
+        Origin::Frame { session, frame }
     }
 
     /// The frame that it carries.

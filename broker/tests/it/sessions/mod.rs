@@ -2,6 +2,7 @@
 
 mod copies;
 mod lost;
+mod order;
 pub(crate) mod promises;
 pub(crate) mod repeats;
 mod restarts;

@@ -409,14 +409,22 @@ fn what_an_inactive_device_is_spared_is_neither_repeated_nor_reordered() {
     }
 }
 
-/// Several things go wrong, at any time; everybody comes back.
-fn storm(topology: Topology, seed: u64) {
+/// Several things go wrong, at any time; everybody comes back. If the world `is_congested`, sessions have credit for about
+/// two stanzas, and a shard's messages to edges may pile up before a fault.
+fn storm(topology: Topology, seed: u64, is_congested: bool) {
     let mut world = balcony(topology, seed);
+    if is_congested {
+        world.configure(|config| config.limits.session_credit_bytes = 200);
+    }
     let mut draw = Seed::new(seed ^ 0x5eed);
     for _ in 0..1 + draw.below(4) {
         world.run(draw.below(120));
         let (keep_messages, keep_batches) = (draw.below(2) == 0, draw.below(2) == 0);
         let shards = world.disks().count();
+        if is_congested && draw.below(2) == 0 {
+            let shard = world.shard_of(&world.devices[1].account);
+            world.run_with_stalled_links(shard);
+        }
         world.fault(match draw.below(5) {
             0 => Fault::Leader {
                 shard: draw.below(shards),
@@ -446,6 +454,14 @@ fn storm(topology: Topology, seed: u64) {
     check(world, leniency, &(topology, seed));
 }
 
+/// Stored messages begin to drain between two messages of one sender, and then the leader dies.
+#[test]
+fn a_message_that_waits_for_stored_ones_stays_behind_one_in_flight() {
+    for seed in [23_395, 24_251, 26_213, 13_065_226_187_397_997_991] {
+        storm(Topology::Together, seed, false);
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
 
@@ -453,8 +469,9 @@ proptest! {
     fn a_storm_invents_nothing_and_executes_nothing_twice(
         topology in prop_oneof![Just(Topology::Apart), Just(Topology::Together), Just(Topology::Alone)],
         seed: u64,
+        is_congested: bool,
     ) {
-        storm(topology, seed);
+        storm(topology, seed, is_congested);
     }
 }
 

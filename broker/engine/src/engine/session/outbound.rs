@@ -282,6 +282,12 @@ impl Outbound {
         self.unreleased.queue.iter().filter(|queued| !queued.voided)
     }
 
+    /// The deliveries that the edge has not confirmed.
+    pub(crate) fn unreceived(&self) -> impl Iterator<Item = &Queued> {
+        let queue = &self.unreleased.queue;
+        queue.range(queue.partition_point(|queued| queued.delivery.seq <= self.received)..)
+    }
+
     /// The deliveries in flight that have no row.
     pub(crate) fn without_rows(&mut self) -> impl Iterator<Item = &mut Queued> {
         self.queued_mut()
@@ -297,13 +303,16 @@ impl Outbound {
 
     /// The edge dropped this delivery as a repeat: it will not count.
     pub(crate) fn void(&mut self, seq: u64) {
-        if let Ok(position) = self
-            .unreleased
-            .queue
-            .binary_search_by_key(&seq, |queued| queued.delivery.seq)
-        {
-            self.unreleased.make_mut().queue[position].voided = true;
+        if let Some(queued) = self.numbered(seq) {
+            queued.voided = true;
         }
+    }
+
+    /// The delivery in flight with that number.
+    pub(crate) fn numbered(&mut self, seq: u64) -> Option<&mut Queued> {
+        let queue = &mut self.unreleased.get_mut()?.queue;
+        let position = queue.binary_search_by_key(&seq, |queued| queued.delivery.seq).ok()?;
+        queue.get_mut(position)
     }
 
     /// Whether a row is under way already: it is then removed when that delivery is released.

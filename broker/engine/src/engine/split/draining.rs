@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use crate::engine::session::{Item, QueueRow, Queued, WAITING, queue_key};
-use crate::engine::{Engine, Hooks, Io, Output, Router, Service as _, SessionIndex, Transaction};
+use crate::engine::session::Queued;
+use crate::engine::{Engine, Hooks, Io, Output, Router, Service as _, SessionIndex};
 use crate::split::DRAIN_TIMEOUT;
 
 /// How long a drain also waits for unanswered messages. Edges repeat their frames, so these hold up no split for long.
@@ -117,31 +117,5 @@ impl Engine {
             }
         }
         from.is_some() || kept > 0
-    }
-
-    /// Writes the row of a session's oldest delivery that needs one, and returns the size of its stanza.
-    pub(in crate::engine) fn keep_delivery(&mut self, index: SessionIndex, io: &mut Io<'_>) -> Option<usize> {
-        let session = self.sessions.get_mut(index)?;
-        let (full, has_waited) = (&session.full, session.outbound.has_waited());
-        let queued = session
-            .outbound
-            .without_rows()
-            .find(|queued| queued.is_safe_without_row())?;
-        let delivery = &queued.delivery;
-        // A next leader reads the waiting rows last, and must not find this row before them.
-        let order = if has_waited {
-            WAITING | delivery.at.0
-        } else {
-            delivery.seq
-        };
-        let (key, item) = (queue_key(full, session.id, order), Item::of(delivery, full));
-        let mut transaction = Transaction::of(&full.bare());
-        transaction.put(key.clone(), &QueueRow::new(&item, session.managed.is_some()));
-        queued.row = Some(key);
-        if let Some(receipt) = queued.receipt.take() {
-            self.safe_in_row(&mut transaction, index, receipt, 0, io);
-        }
-        self.finish(transaction, io);
-        Some(item.stanza.size())
     }
 }

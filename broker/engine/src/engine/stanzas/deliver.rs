@@ -62,6 +62,7 @@ impl Engine {
         // One stanza may exceed the credit, so that every stanza that may be sent can also be delivered.
         session.queue_beyond(session.credit(&self.config.limits));
         if session.drain.is_some() {
+            self.keep_earlier(transaction, index, origin, io);
             return self.wait_in_row(transaction, permit, &Item { origin, at, stanza }, awaited, io);
         }
         let Some((receipt, settled)) = awaited else {
@@ -77,6 +78,7 @@ impl Engine {
             // with this node gets the stanza after the holder of its copy.
             self.deliver(transaction, permit, Item { origin, at, stanza }, None, Some(receipt));
         } else {
+            self.keep_earlier(transaction, index, origin, io);
             self.deliver_from_row(transaction, permit, Item { origin, at, stanza });
             self.safe_in_row(transaction, index, receipt, settled, io);
         }

@@ -17,7 +17,7 @@ use crate::engine::{
     Address, Awake, Effect, Engine, Event, Hooks, Io, Output, RefusalReason, Router, Service, SessionIndex, Transaction,
 };
 use crate::feature::{self, Target};
-use crate::link::{Forward, Origin, ShardId};
+use crate::link::{Forward, ShardId};
 use crate::tables::{Table, account_key};
 use heronry_rows::{Key, Rows, Timestamp, Value, Write};
 use heronry_xmpp::jid::{BareJid, Jid};
@@ -208,6 +208,10 @@ impl<H: Hooks> Router<'_, H> {
                         StanzaError::service_unavailable().with_text("no more messages are kept for this account");
                     return transaction.answer(receipt, error(stanza, &full));
                 }
+                // A resource without presence gets the messages for its full address meanwhile.
+                for index in self.engine.sessions.of_account(to).to_vec() {
+                    self.engine.keep_earlier(transaction, index, forward.origin(), io);
+                }
                 self.engine.pushes().wake_for_stored(transaction, &account, stanza, io);
                 self.engine.note_executed(transaction, &account, forward.id(), &[], io);
                 transaction.answer(receipt, Vec::new());
@@ -267,8 +271,7 @@ impl<H: Hooks> Router<'_, H> {
         pending_receipt: Option<(Receipt, u64)>,
         io: &mut Io<'_>,
     ) {
-        let Forward { session, frame, .. } = *forward;
-        let (engine, origin) = (&mut *self.engine, Origin::Frame { session, frame });
+        let (engine, origin) = (&mut *self.engine, forward.origin());
         if !(forward.repeat && engine.absorb_repeat(transaction, index, origin, pending_receipt, io)) {
             let stanza = Arc::clone(&forward.stanza);
             engine.enqueue(transaction, index, origin, stanza, pending_receipt, io);
