@@ -503,7 +503,9 @@ async fn watch_groups(shared: Arc<Shared>) {
     let (peers, mut changes) = (&shared.peers, shared.changes.subscribe());
     let (mut promises, mut looks) = (BTreeSet::new(), 0);
     loop {
-        sleep_until(peers.beats.halves().next(1)).await;
+        // Elections begin when a promise runs out, and not at the beat after that.
+        let (beat, lapse) = (peers.beats.halves().next(1), peers.liveness.time_to_lapse(|_| true));
+        sleep_until(lapse.map_or(beat, |left| beat.min(Instant::now() + left))).await;
         changes.mark_unchanged();
         if shared.groups().is_empty() && changes.changed().await.is_err() {
             return;

@@ -111,6 +111,16 @@ impl Group {
         self.look();
     }
 
+    /// Waits for the promise to the leader if that is about to run out. A leader's last ping does not reach all replicas
+    /// at once, and a refused candidate would pause, or lose its turn.
+    pub(super) async fn await_lapse(&self) {
+        let (liveness, leader) = (&self.0.peers.liveness, self.0.state.guard.supported());
+        let left = liveness.time_to_lapse(|process| Some(process) == leader);
+        if let Some(left) = left.filter(|left| *left <= STEP) {
+            tokio::time::sleep(left).await;
+        }
+    }
+
     /// Begins what is due. Says whether the group is calm.
     fn tend(&self) -> bool {
         let inner = &*self.0;

@@ -30,7 +30,12 @@ impl Group {
         match call.what.ok_or("a call says nothing")? {
             What::Append(append) => self.append(from, append).await.map(|answer| encode(&answer)),
             What::Vote(ask) => self.vote(from, ask).await.map(|answer| encode(&answer)),
-            What::PreVote(ask) => self.pre_vote(from, &ask).map(|answer| encode(&answer)),
+            What::PreVote(ask) => {
+                if ask.handed_over.is_none() {
+                    self.await_lapse().await;
+                }
+                self.pre_vote(from, &ask).map(|answer| encode(&answer))
+            }
             What::TakeOver(take_over) => {
                 self.take_over(take_over)?;
                 Ok(encode(&proto::TakingOver {}))

@@ -174,6 +174,14 @@ impl Liveness {
         })
     }
 
+    /// The time until the first promise to one of these processes runs out. `None`: no such promise holds.
+    pub(crate) fn time_to_lapse(&self, is_meant: impl Fn(PeerId) -> bool) -> Option<Duration> {
+        let (now, given) = (self.now(), lock(&self.given));
+        let holding = given.iter().filter(|(_, given)| now < given.until);
+        let meant = holding.filter(|&(&node, &Given { start, .. })| is_meant(PeerId { node, start }));
+        meant.map(|(_, given)| given.until - now).min()
+    }
+
     /// A ping that was sent at that [time](Self::now) has been answered.
     pub(crate) fn promised(&self, by: NodeId, epoch: Epoch, sent: Instant) {
         let until = sent + self.lease.saturating_sub(self.margin);

@@ -52,6 +52,23 @@ async fn a_dead_leader_is_followed_within_its_lease_and_a_moment() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_first_in_turn_leads_as_soon_as_the_last_promise_ends() {
+    let (first, ping) = (3, options().ping_interval);
+    for (phase, missed_pings) in (0..10).flat_map(|phase| [(phase, 0), (phase, 1)]) {
+        let town = three().await;
+        sleep(Duration::from_secs(3) + ping * phase / 10).await;
+        town.cut(1, first);
+        sleep(ping * missed_pings).await;
+        town.kill(1);
+        town.heal();
+        let died = Instant::now();
+        assert_eq!(town.leader(SHARD).await.0, first, "{phase} {missed_pings}");
+        let took = died.elapsed();
+        assert!(took < options().lease + ping / 5, "{phase} {missed_pings}: {took:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_failover_takes_as_long_whichever_follower_lacks_the_last_entry() {
     let mut times = Vec::new();
     for (behind, ahead) in [(2, 3), (3, 2)] {
