@@ -146,6 +146,10 @@ pub(super) struct Device {
     /// What it calls the session it is in.
     session: String,
     management: Option<Management>,
+    /// Its requests to bind that have had no answer. One may still arrive, from an edge that was cut off.
+    open_binds: u32,
+    /// Such a request has replaced its session (RFC 6120 §7.7.2.2).
+    is_replaced: bool,
     /// What it has to say again in its next session.
     again: Vec<Message>,
     /// Calls without an answer, by the id of their stanza: whether they write.
@@ -230,6 +234,8 @@ impl Device {
             sessions: 0,
             session: String::new(),
             management: None,
+            open_binds: 0,
+            is_replaced: false,
             again: Vec::new(),
             calls: BTreeMap::new(),
             said: 0,
@@ -406,20 +412,27 @@ impl Device {
         match output {
             InitiatorOutput::Send(bytes) => out.extend(bytes),
             InitiatorOutput::Restart => live.framer.restart(),
+            InitiatorOutput::Authenticated { .. } => self.open_binds += u32::from(self.management.is_none()),
             InitiatorOutput::Resumed(resumed) => {
+                self.is_replaced = false;
                 self.acknowledged(resumed.h);
                 let management = self.management.as_ref();
                 let again = management.into_iter().flat_map(|management| &management.unacknowledged);
                 again.for_each(|(_, bytes)| out.extend(bytes));
             }
             InitiatorOutput::NotResumed(failed) => {
-                self.devices.suffer(&self.name, "cannot resume");
+                if !self.is_replaced {
+                    self.devices.suffer(&self.name, "cannot resume");
+                }
+                self.open_binds += 1;
                 if let Some(h) = failed.h {
                     self.acknowledged(h);
                 }
                 self.ends();
             }
             InitiatorOutput::Bound(_) => {
+                let answered = 1 + u32::from(std::mem::take(&mut self.is_replaced));
+                self.open_binds = self.open_binds.saturating_sub(answered);
                 self.ends();
                 self.sessions += 1;
                 self.session = format!("{}#{}", self.name, self.sessions);
@@ -453,7 +466,7 @@ impl Device {
             InitiatorOutput::Failed(_) => return true,
             InitiatorOutput::NotEnabled(_) => panic!("{} cannot manage its stream", self.name),
             InitiatorOutput::StartTls => panic!("nobody wants TLS here"),
-            InitiatorOutput::Authenticated { .. } | InitiatorOutput::Features(_) | InitiatorOutput::Token(_) => {}
+            InitiatorOutput::Features(_) | InitiatorOutput::Token(_) => {}
         }
         false
     }
@@ -476,7 +489,9 @@ impl Device {
                 }
                 Some(Ok(Nonza::Ack(ack))) => self.acknowledged(ack.h),
                 // The end of the stream follows.
-                _ if element.name() == "error" => {}
+                _ if element.name() == "error" => {
+                    self.is_replaced = self.open_binds > 0 && element.children().any(|it| it.name() == "conflict");
+                }
                 other => panic!("{} was sent {other:?}", self.name),
             },
             Parsed::Refused { error, .. } => panic!("{} was sent a stanza that is refused: {error:?}", self.name),
