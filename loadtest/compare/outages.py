@@ -13,8 +13,10 @@ Each phase gives further rows:
              SIGCONT. No connection may close, no error and no will may come, no leadership may move, and the backlog has to drain.
     pauses   One core, all cores and one edge get SIGSTOP for some seconds. No connection may close, and no error and no will may come.
     core     One core gets SIGKILL. The wait may not exceed that of --released, in a run of its own, by more than the 0.1 s by which kills differ.
-    machine  A core and its edges get SIGKILL. Their devices have to resume elsewhere with nothing lost, and without a will if all are back
-             within --grace. The others may wait for --wait-max. With both roles in one node, this is the same kill as that of `core`.
+    machine  A core and its edges fall silent, as when the power fails, and get SIGKILL after --silent-seconds. Their devices have to resume
+             elsewhere with nothing lost, and without a will if all are back within --grace. The others may wait for --wait-max. With both roles
+             in one node, this is the same kill as that of `core`. With `--silent-seconds 0`, this host closes the dead machine's sockets
+             during the elections, on the processors of the survivors.
 
 A last row has what came later, and the losses of the whole run. A short form, of about three minutes:
 
@@ -169,6 +171,7 @@ if __name__ == "__main__":
     flags.add_argument("--limited-seconds", type=command.above_zero, default=60, help="(%(default)s)")
     flags.add_argument("--signals", action="store_true", help="limit the cores by signals, even if the host allows cgroups")
     flags.add_argument("--grace", type=command.above_zero, default=60, help="gateway.mqtt.will_grace in seconds (%(default)s)")
+    flags.add_argument("--silent-seconds", type=command.at_least(0), default=4, help="until the devices of a dead machine notice (%(default)s)")
     flags.add_argument("--wait-max", type=command.above_zero, default=1.5, help="seconds (%(default)s)")
     flags.add_argument("--shards", type=command.at_least(3), default=SHARDS, help="(%(default)s)")
     command.add_settings(flags)

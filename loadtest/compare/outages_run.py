@@ -218,15 +218,22 @@ class Load:
         return sum(before), sum(testbed.usage().per_second_since(second).core_seconds), means
 
     def kill(self, nodes: Sequence[Node]) -> int:
-        """Gives the number of connections that these nodes held."""
+        """Gives the number of connections that these nodes held. Nodes with connections are silent for some time before those are reset."""
         testbed = self.testbed
         sockets = round(sum(node.metric(BOUND) for node in nodes if node in testbed.edges))
         testbed.cores, testbed.edges = ([node for node in role if node not in nodes] for role in (testbed.cores, testbed.edges))
-        for node in nodes:
-            os.kill(node.pid, signal.SIGKILL)
-        self.fault_ended = time.monotonic()
+        disconnects, self.fault_ended = self.total("disconnects"), time.monotonic()
+        try:
+            for node in nodes:
+                os.kill(node.pid, signal.SIGSTOP)
+            self.sleep(self.options.silent_seconds if sockets else 0)
+        finally:
+            for node in nodes:
+                os.kill(node.pid, signal.SIGKILL)
         for node in nodes:
             node.kill()
+        if sockets:
+            testbed.wait("the devices to lose their connections", lambda: self.total("disconnects") > disconnects)
         return sockets
 
     def restart_core(self) -> None:
