@@ -428,7 +428,8 @@ fn storm(topology: Topology, seed: u64, is_congested: bool) {
         world.fault(match draw.below(5) {
             0 => Fault::Leader {
                 shard: draw.below(shards),
-                keep_messages,
+                // Within one process, what a shard has sent to a living edge arrives.
+                keep_messages: keep_messages || topology == Topology::Alone,
                 keep_batches,
             },
             1 => Fault::Commit {
